@@ -15,18 +15,23 @@ import (
 // No file of the npm package imports itself through others, also not for a type.
 func TestTypeScriptHasNoImportCycle(t *testing.T) {
 	t.Parallel()
-	source, relative := os.DirFS("../cluster/web/src"), regexp.MustCompile(`(?:from |import\()"(\.[^"]+)\.js"`)
+
+	source := os.DirFS("../cluster/web/src")
+	relative := regexp.MustCompile(`(?:from |import\()"(\.[^"]+)\.js"`)
 	imports := map[string][]string{}
 	require.NoError(t, fs.WalkDir(source, ".", func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
+
 		text, err := fs.ReadFile(source, file)
 		for _, found := range relative.FindAllStringSubmatch(string(text), -1) {
 			imports[file] = append(imports[file], path.Join(path.Dir(file), found[1])+".ts")
 		}
+
 		return err
 	}))
+
 	require.Contains(t, imports["store.ts"], "protocol.ts")
 
 	done := map[string]bool{}
@@ -36,11 +41,14 @@ func TestTypeScriptHasNoImportCycle(t *testing.T) {
 		if done[file] {
 			return
 		}
+
 		for _, next := range imports[file] {
 			visit(append(chain, file), next)
 		}
+
 		done[file] = true
 	}
+
 	for file := range imports {
 		visit(nil, file)
 	}

@@ -17,14 +17,17 @@ import (
 // meaning an interface of the standard library gives, need none.
 func TestExportedNamesAreDocumented(t *testing.T) {
 	t.Parallel()
+
 	var missing []string
 	err := filepath.WalkDir("..", func(dir string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
 			return err
 		}
-		if name := d.Name(); name == "testdata" || name == "results" || name == "bin" || name == "node_modules" || strings.HasPrefix(name, ".") && name != ".." {
+		if name := d.Name(); name == "testdata" || name == "results" || name == "bin" ||
+			name == "node_modules" || strings.HasPrefix(name, ".") && name != ".." {
 			return filepath.SkipDir
 		}
+
 		missing = append(missing, undocumented(t, dir)...)
 		return nil
 	})
@@ -42,7 +45,9 @@ var wellKnown = map[string]bool{
 func undocumented(t *testing.T, dir string) (missing []string) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	require.NoError(t, err)
-	fset, described, some := token.NewFileSet(), false, false
+	fset := token.NewFileSet()
+	described := false
+	some := false
 	report := func(pos token.Pos, name string) {
 		missing = append(missing, fset.Position(pos).String()+": "+name)
 	}
@@ -50,13 +55,16 @@ func undocumented(t *testing.T, dir string) (missing []string) {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
+
 		f, err := parser.ParseFile(fset, file, nil, parser.ParseComments)
 		require.NoError(t, err)
 		some = true
 		described = described || f.Doc != nil
+
 		if ast.IsGenerated(f) {
 			continue
 		}
+
 		for _, d := range f.Decls {
 			switch d := d.(type) {
 			case *ast.FuncDecl:
@@ -70,17 +78,20 @@ func undocumented(t *testing.T, dir string) (missing []string) {
 			}
 		}
 	}
+
 	if some && !described {
 		missing = append(missing, dir+": the package")
 	}
+
 	return missing
 }
 
-// exportedReceiver says whether d is a function, or the method of an exported type.
+// exportedReceiver reports whether d is a function, or the method of an exported type.
 func exportedReceiver(d *ast.FuncDecl) bool {
 	if d.Recv == nil {
 		return true
 	}
+
 	t := d.Recv.List[0].Type
 	for {
 		switch x := t.(type) {
@@ -104,6 +115,7 @@ func checkSpec(d *ast.GenDecl, s ast.Spec, report func(token.Pos, string)) {
 		if !s.Name.IsExported() {
 			return
 		}
+
 		if d.Doc == nil && s.Doc == nil && s.Comment == nil {
 			report(s.Pos(), s.Name.Name)
 		}

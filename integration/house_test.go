@@ -433,21 +433,42 @@ var house = []struct {
 // soleImporters names the packages that alone may import a library, tests and benchmarks apart.
 var soleImporters = map[string][]string{
 	"github.com/asynkron/protoactor-go": {"actor", "integration/bench", "samples/protoactor"},
-	"google.golang.org/grpc":            {"integration/bench", "grains/grpcgrain", "integration/internal/orders", "integration/internal/orders/pb", "integration/life/internal/shop"},
-	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/bench/internal/grains"},
-	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/bench/internal/grains"},
-	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "cluster/disk/pebblefs", "grains/variable/host", "cluster/silo", "cluster/silo/internal/disks", "cluster/silo/internal/ledgerdb", "grains/state/local", "integration/bench/internal/grains", "integration/life", "cluster/silo/partial", "integration/simulate/internal/engine", "integration/simulate/internal/linked"},
-	"github.com/nats-io":                {"cluster/discovery", "grains/state/natskv", "grains/stream/natsstream", "grains/stream/natsserver", "integration/bench/internal/grains"},
-	"github.com/prometheus":             {"cluster/silo"},
-	"go.opentelemetry.io":               {"grains/telemetry"},
-	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter", "samples/comments/cmd/demo", "integration/bench/experiments", "integration/bench/internal/chart"},
-	"github.com/coder/websocket":        {"cluster/session", "cluster/internal/api"},
-	"github.com/coreos/go-oidc":         {"cluster/login"},
-	"github.com/andybalholm/brotli":     {"codegen/wasm", "codegen/wasmc"},
-	"go.etcd.io/bbolt":                  {"cluster/edge/store"},
-	"github.com/robfig/cron":            {},
-	"time/tzdata":                       {"cluster/internal/cron"},
-	"github.com/wlynxg/chardet":         {"samples/wine/internal/table"},
+	"google.golang.org/grpc": {
+		"integration/bench",
+		"grains/grpcgrain",
+		"integration/internal/orders",
+		"integration/internal/orders/pb",
+		"integration/life/internal/shop",
+	},
+	"github.com/hashicorp/raft":     {"cluster/consensus", "integration/bench/internal/grains"},
+	"github.com/hashicorp/raft-wal": {"cluster/consensus", "integration/bench/internal/grains"},
+	"github.com/cockroachdb/pebble/v2": {
+		"cluster/disk", "cluster/disk/pebblefs", "grains/variable/host", "cluster/silo", "cluster/silo/internal/disks", "cluster/silo/internal/ledgerdb",
+		"grains/state/local", "integration/bench/internal/grains", "integration/life", "cluster/silo/partial",
+		"integration/simulate/internal/engine", "integration/simulate/internal/linked",
+	},
+	"github.com/nats-io": {
+		"cluster/discovery",
+		"grains/state/natskv",
+		"grains/stream/natsstream",
+		"grains/stream/natsserver",
+		"integration/bench/internal/grains",
+	},
+	"github.com/prometheus": {"cluster/silo"},
+	"go.opentelemetry.io":   {"grains/telemetry"},
+	"gonum.org/v1/plot": {
+		"samples/adcounter/cmd/adcounter",
+		"samples/comments/cmd/demo",
+		"integration/bench/experiments",
+		"integration/bench/internal/chart",
+	},
+	"github.com/coder/websocket":    {"cluster/session", "cluster/internal/api"},
+	"github.com/coreos/go-oidc":     {"cluster/login"},
+	"github.com/andybalholm/brotli": {"codegen/wasm", "codegen/wasmc"},
+	"go.etcd.io/bbolt":              {"cluster/edge/store"},
+	"github.com/robfig/cron":        {},
+	"time/tzdata":                   {"cluster/internal/cron"},
+	"github.com/wlynxg/chardet":     {"samples/wine/internal/table"},
 }
 
 type listed struct {
@@ -463,11 +484,13 @@ type listed struct {
 
 func list(t *testing.T, env ...string) map[string]listed {
 	t.Helper()
+
 	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,Doc,GoFiles,Imports,Deps,TestGoFiles,TestImports,XTestImports", "../...")
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	require.NoError(t, err)
+
 	all := map[string]listed{}
 	for d := json.NewDecoder(strings.NewReader(string(out))); ; {
 		var l listed
@@ -475,6 +498,7 @@ func list(t *testing.T, env ...string) map[string]listed {
 		if errors.Is(err, io.EOF) {
 			return all
 		}
+
 		require.NoError(t, err)
 		all[strings.TrimPrefix(l.ImportPath, module)] = l
 	}
@@ -482,31 +506,38 @@ func list(t *testing.T, env ...string) map[string]listed {
 
 func TestImportsPointDown(t *testing.T) {
 	t.Parallel()
+
 	packages := list(t)
 	stands := map[string]int{}
 	for i, p := range house {
 		stands[p.path] = i
 	}
+
 	for path := range packages {
 		if !strings.Contains(path, "testdata") {
 			require.Contains(t, stands, path, "a package that the table of this test does not name: add it there")
 		}
 	}
+
 	for i, p := range house {
 		l, ok := packages[p.path]
 		if !ok {
 			continue
 		}
+
 		for _, imported := range l.Imports {
 			if rest, ours := strings.CutPrefix(imported, module); ours {
 				require.Less(t, stands[rest], i, "%s imports %s, which does not stand before it", p.path, rest)
 			}
 		}
+
 		for _, dep := range l.Deps {
-			require.False(t, strings.HasPrefix(dep, "github.com/nats-io/nats-server/") && p.path != "grains/stream/natsserver" && p.path != "samples/chat/cmd/chat" && !strings.HasPrefix(p.path, "integration/"), "%s compiles the server of NATS", p.path)
+			require.False(t, strings.HasPrefix(dep, "github.com/nats-io/nats-server/") && p.path != "grains/stream/natsserver" &&
+				p.path != "samples/chat/cmd/chat" && !strings.HasPrefix(p.path, "integration/"), "%s compiles the server of NATS", p.path)
 			rest, ours := strings.CutPrefix(dep, module)
 			require.False(t, ours && slices.Contains(p.not, rest), "%s reaches %s", p.path, rest)
 		}
+
 		for _, imported := range l.Imports {
 			for library, importers := range soleImporters {
 				if imported == library || strings.HasPrefix(imported, library+"/") {
@@ -526,8 +557,12 @@ func TestWhatTheBrowserMayHave(t *testing.T) {
 		if !p.wasm {
 			continue
 		}
+
 		for _, dep := range packages[p.path].Deps {
-			for _, heavy := range []string{"net", "net/http", "os/exec", "time/tzdata", "google.golang.org/grpc", "github.com/asynkron/protoactor-go/actor", "github.com/cockroachdb/pebble/v2", "github.com/hashicorp/raft"} {
+			for _, heavy := range []string{
+				"net", "net/http", "os/exec", "time/tzdata", "google.golang.org/grpc",
+				"github.com/asynkron/protoactor-go/actor", "github.com/cockroachdb/pebble/v2", "github.com/hashicorp/raft",
+			} {
 				require.NotEqual(t, heavy, dep, "%s reaches %s", p.path, dep)
 			}
 		}
@@ -590,6 +625,7 @@ func TestOnlyIntegrationImportsSuites(t *testing.T) {
 // Lists of packages show only the first sentence of each comment, so that sentence must warn of an engine.
 func TestEnginesSayThatTheyAreInternal(t *testing.T) {
 	t.Parallel()
+
 	page, err := os.ReadFile("../docs/stability.md")
 	require.NoError(t, err)
 	_, promised, _ := strings.Cut(string(page), "\n## Packages for applications\n")
@@ -607,11 +643,14 @@ func TestEnginesSayThatTheyAreInternal(t *testing.T) {
 // The top level is what docs/internals.md says, and no more.
 func TestTopLevel(t *testing.T) {
 	t.Parallel()
+
 	out, err := exec.Command("git", "-C", "..", "ls-tree", "--name-only", "HEAD").Output()
 	if err != nil {
 		t.Skip("no git checkout: the top level cannot be listed")
 	}
-	allowed := strings.Fields("actor cluster codegen crdt grains integration samples txn go.mod go.sum docs README.md CONTRIBUTING.md CHANGELOG.md LICENSE Makefile .ci .gitignore")
+
+	allowed := strings.Fields("actor cluster codegen crdt grains integration samples txn go.mod go.sum docs README.md CONTRIBUTING.md " +
+		"CHANGELOG.md LICENSE Makefile .ci .gitignore")
 	for _, name := range strings.Fields(string(out)) {
 		require.Contains(t, allowed, name)
 	}

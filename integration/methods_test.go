@@ -20,11 +20,13 @@ const mostMethods = 110
 // Files for all systems count, and so do the files of nested modules.
 func TestTypesAreSmall(t *testing.T) {
 	t.Parallel()
+
 	packages := map[string]*methodSets{}
 	require.NoError(t, filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
+
 		name := d.Name()
 		if d.IsDir() && (name == "testdata" || name == "node_modules" || name == "bin" || name == ".git" || strings.HasPrefix(name, "scratch-")) {
 			return filepath.SkipDir
@@ -32,12 +34,15 @@ func TestTypesAreSmall(t *testing.T) {
 		if d.IsDir() || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			return nil
 		}
+
 		dir := filepath.Dir(path)
 		if packages[dir] == nil {
 			packages[dir] = newMethodSets()
 		}
+
 		return packages[dir].read(path, nil)
 	}))
+
 	require.Contains(t, packages, "../cluster/device")
 	for dir, sets := range packages {
 		for name := range sets.types {
@@ -48,6 +53,7 @@ func TestTypesAreSmall(t *testing.T) {
 
 func TestEmbeddedMethodsAreCounted(t *testing.T) {
 	t.Parallel()
+
 	sets := newMethodSets()
 	require.NoError(t, sets.read("p.go", `package p
 		type whole struct{ *part[int]; named other }
@@ -57,6 +63,7 @@ func TestEmbeddedMethodsAreCounted(t *testing.T) {
 		func (*part[T]) a() {}
 		func (*part[T]) b() {}
 		func (other) c() {}`))
+
 	require.Equal(t, 2, sets.count("whole"))
 	require.Equal(t, 1, sets.count("other"))
 }
@@ -81,6 +88,7 @@ func (s *methodSets) read(path string, source any) error {
 	if err != nil {
 		return err
 	}
+
 	ast.Inspect(file, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
@@ -99,8 +107,10 @@ func (s *methodSets) read(path string, source any) error {
 				}
 			}
 		}
+
 		return true
 	})
+
 	return nil
 }
 
@@ -112,11 +122,13 @@ func (s *methodSets) count(name string) int {
 		if declared == nil || seen[next[0]] {
 			continue
 		}
+
 		seen[next[0]], next = true, append(next, declared.embeds...)
 		for _, method := range declared.methods {
 			methods[method] = true
 		}
 	}
+
 	return len(methods)
 }
 
@@ -132,5 +144,6 @@ func localName(e ast.Expr) string {
 	case *ast.Ident:
 		return e.Name
 	}
+
 	return ""
 }

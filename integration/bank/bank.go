@@ -88,10 +88,12 @@ func (a *account) add(ctx context.Context, amount int64) (after int64, err error
 		if *b+amount < 0 {
 			return fmt.Errorf("account %s: %w", a.Key(), ErrNoMoney)
 		}
+
 		*b += amount
 		after = *b
 		return nil
 	})
+
 	return after, err
 }
 
@@ -108,6 +110,7 @@ func (a *account) Transfer(ctx context.Context, to AccountID, amount int64, note
 	if to == a.Key() {
 		return 0, ErrSelf
 	}
+
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (int64, error) {
 		if err := Journal.At(a, a.Key()).Add(ctx, note); err != nil {
 			return 0, err
@@ -115,10 +118,12 @@ func (a *account) Transfer(ctx context.Context, to AccountID, amount int64, note
 		if err := Sent.At(a, a.Key()).Add(ctx, 1); err != nil {
 			return 0, err
 		}
+
 		// The other account first: a refusal here must undo that.
 		if _, err := GetAccount(a, to).Deposit(ctx, amount); err != nil {
 			return 0, err
 		}
+
 		return a.add(ctx, -amount)
 	})
 }
@@ -139,13 +144,16 @@ func (a *account) Outside(ctx context.Context) ([]string, error) {
 			texts = append(texts, err.Error())
 		}
 	}
+
 	_, err := a.balance.Read(ctx)
 	note(err)
+
 	err = txn.Atomic(ctx, a, func(context.Context) error {
 		note(a.balance.Update(ctx, func(*int64) error { return nil }))
 		note(Journal.At(a, a.Key()).Add(ctx, "outside"))
 		return nil
 	})
+
 	return texts, err
 }
 

@@ -42,6 +42,7 @@ func TestArguments(t *testing.T) {
 
 func TestEachBenchmarkHasItsOwnNames(t *testing.T) {
 	t.Parallel()
+
 	var names []string
 	for _, b := range program {
 		names = slices.AppendSeq(append(names, b.Name, b.Results), maps.Keys(b.Roles))
@@ -49,6 +50,7 @@ func TestEachBenchmarkHasItsOwnNames(t *testing.T) {
 		require.Equal(t, report.ExitMeasured, program.Run(t.Context(), append(strings.Fields(b.Name)[1:], "--help"), nil, io.Discard, &stderr))
 		require.Contains(t, stderr.String(), "usage: go run ./integration/"+b.Name+" [flags]")
 	}
+
 	slices.Sort(names)
 	require.IsIncreasing(t, names)
 }
@@ -56,7 +58,10 @@ func TestEachBenchmarkHasItsOwnNames(t *testing.T) {
 func TestTurnCountsCalls(t *testing.T) {
 	t.Parallel()
 	made := make([]int, 3)
-	r := rival{name: "counting", calls: func(_ context.Context, caller, n int) error { made[caller] += n; return nil }}
+	r := rival{name: "counting", calls: func(_ context.Context, caller, n int) error {
+		made[caller] += n
+		return nil
+	}}
 	s, err := r.turn(t.Context(), 3, 16, time.Millisecond)
 	require.NoError(t, err)
 	require.Equal(t, s.calls+3, made[0]+made[1]+made[2], "each caller's first call comes before the clock")
@@ -71,6 +76,7 @@ func TestTurnCountsCalls(t *testing.T) {
 
 func TestTurnFailsWithItsRival(t *testing.T) {
 	t.Parallel()
+
 	lost := errors.New("lost")
 	r := rival{name: "losing", calls: func(_ context.Context, _, n int) error {
 		if n > 1 {
@@ -78,6 +84,7 @@ func TestTurnFailsWithItsRival(t *testing.T) {
 		}
 		return nil
 	}}
+
 	_, err := r.turn(t.Context(), 8, 2, time.Millisecond)
 	require.ErrorIs(t, err, lost)
 	require.EqualError(t, err, "losing: lost", "the same error of many callers is told once")
@@ -85,18 +92,22 @@ func TestTurnFailsWithItsRival(t *testing.T) {
 
 func TestRatio(t *testing.T) {
 	t.Parallel()
+
 	calls := func(s sample) float64 { return float64(s.calls) }
-	slow, fast := samples{{calls: 1}, {calls: 10}, {calls: 3}}, samples{{calls: 2}, {calls: 40}, {calls: 6}}
+	slow := samples{{calls: 1}, {calls: 10}, {calls: 3}}
+	fast := samples{{calls: 2}, {calls: 40}, {calls: 6}}
 	require.Equal(t, 0.5, ratio(slow, fast, calls), "the median of the rounds' ratios")
 	require.Equal(t, 3.0, slow.spread(calls))
 }
 
 func TestQuantiles(t *testing.T) {
 	t.Parallel()
+
 	s := sample{latencies: make([]time.Duration, 1000)}
 	for i := range s.latencies {
 		s.latencies[i] = time.Duration(i)
 	}
+
 	require.EqualValues(t, 500, p50(s))
 	require.EqualValues(t, 990, p99(s))
 	require.EqualValues(t, 999, p999(s))

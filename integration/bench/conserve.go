@@ -34,33 +34,40 @@ func (b *books) check() error {
 		if p.Balance+p.Spent != deposit || p.Spent != p.Orders*price {
 			return broken("wallet %d, into which %d was put, has %d left and %d spent on %d orders at %d each", i, deposit, p.Balance, p.Spent, p.Orders, price)
 		}
+
 		paid += p.Orders
 		orders := slices.Clone(b.orders[i])
 		slices.SortFunc(orders, func(a, b shop.Order) int { return int(a.Number - b.Number) })
+
 		for n, o := range orders {
 			if o.Number != int64(n)+1 || o.Price != price || o.Item < 0 || int(o.Item) >= len(b.stocks) {
 				return broken("wallet %d has order %+v in place of its order %d at %d", i, o, n+1, price)
 			}
 		}
+
 		if int64(len(orders)) != p.Orders {
 			return broken("wallet %d paid for %d orders and has %d", i, p.Orders, len(orders))
 		}
 	}
+
 	ordered := make([]int64, len(b.stocks))
 	for _, orders := range b.orders {
 		for _, o := range orders {
 			ordered[o.Item]++
 		}
 	}
+
 	for i, s := range b.stocks {
 		if s.Left+s.Sold != deposit || s.Sold != ordered[i] {
 			return broken("item %d, of which there were %d, has %d left, %d sold and %d ordered", i, deposit, s.Left, s.Sold, ordered[i])
 		}
 		sold += s.Sold
 	}
+
 	if paid != sold || sold != b.acknowledged {
 		return broken("%d pieces sold, %d paid for, and %d purchases acknowledged", sold, paid, b.acknowledged)
 	}
+
 	return nil
 }
 
@@ -74,21 +81,26 @@ const (
 func (s *store) books(ctx context.Context) (*books, error) {
 	ctx, cancel := context.WithTimeout(ctx, readWithin)
 	defer cancel()
+
 	b := &books{
 		purses: make([]shop.Purse, wallets), orders: make([][]shop.Order, wallets), stocks: make([]shop.Stock, items),
 		acknowledged: s.bought,
 	}
+
 	err := split(wallets, func(i int) (err error) {
 		id := shop.WalletID(i)
-		if b.purses[i], err = shop.GetWallet(s.client, id).Purse(ctx); err != nil {
+		b.purses[i], err = shop.GetWallet(s.client, id).Purse(ctx)
+		if err != nil {
 			return err
 		}
+
 		b.orders[i], err = s.ordersOf(ctx, id, b.purses[i].Orders)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	return b, split(items, func(i int) (err error) {
 		b.stocks[i], err = shop.GetItem(s.client, shop.ItemID(i)).Stock(ctx)
 		return err
@@ -100,17 +112,21 @@ func (s *store) books(ctx context.Context) (*books, error) {
 func (s *store) ordersOf(ctx context.Context, id shop.WalletID, n int64) ([]shop.Order, error) {
 	limit := time.NewTimer(ordersWithin)
 	defer limit.Stop()
+
 	pause := time.NewTicker(20 * time.Millisecond)
 	defer pause.Stop()
+
 	for {
 		all, err := shop.Orders.At(s.client, id).All(ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		orders := slices.Collect(all)
 		if int64(len(orders)) >= n {
 			return orders, nil
 		}
+
 		select {
 		case <-pause.C:
 		case <-limit.C:

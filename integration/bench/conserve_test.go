@@ -27,21 +27,29 @@ func sound() *books {
 func TestTheCheckSeesWhatIsNotConserved(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, sound().check())
+
 	for name, spoil := range map[string]func(b *books){
-		"money appears":            func(b *books) { b.purses[0].Balance++ },
-		"a debit without an order": func(b *books) { p := &b.purses[0]; p.Balance -= price; p.Spent += price },
+		"money appears": func(b *books) { b.purses[0].Balance++ },
+		"a debit without an order": func(b *books) {
+			p := &b.purses[0]
+			p.Balance -= price
+			p.Spent += price
+		},
 		"charged twice for one order": func(b *books) {
 			p := &b.purses[1]
 			p.Balance -= price
 			p.Spent += price
 			p.Orders++
 		},
-		"an order is lost":                              func(b *books) { b.orders[0] = b.orders[0][:1] },
-		"an order is there twice":                       func(b *books) { b.orders[1] = append(b.orders[1], b.orders[1][0]) },
-		"an order at another price":                     func(b *books) { b.orders[1][0].Price++ },
-		"an order of another item":                      func(b *books) { b.orders[1][0].Item = 1 },
-		"a piece vanishes":                              func(b *books) { b.stocks[0].Left-- },
-		"a piece sold without an order":                 func(b *books) { b.stocks[1].Left--; b.stocks[1].Sold++ },
+		"an order is lost":          func(b *books) { b.orders[0] = b.orders[0][:1] },
+		"an order is there twice":   func(b *books) { b.orders[1] = append(b.orders[1], b.orders[1][0]) },
+		"an order at another price": func(b *books) { b.orders[1][0].Price++ },
+		"an order of another item":  func(b *books) { b.orders[1][0].Item = 1 },
+		"a piece vanishes":          func(b *books) { b.stocks[0].Left-- },
+		"a piece sold without an order": func(b *books) {
+			b.stocks[1].Left--
+			b.stocks[1].Sold++
+		},
 		"a purchase that was acknowledged is not there": func(b *books) { b.acknowledged++ },
 		"a purchase that was refused is there":          func(b *books) { b.acknowledged-- },
 	} {

@@ -48,7 +48,8 @@ type defaultsBench struct {
 
 var defaultsBenchmark = report.Benchmark{
 	Name: "bench defaults", Results: "defaults.json",
-	About: "Measures an application without directives beside " + defaultsRelease + ", PostgreSQL and FixedPlacement; eight minutes after --only build. It requires Linux.",
+	About: "Measures an application without directives beside " + defaultsRelease +
+		", PostgreSQL and FixedPlacement; eight minutes after --only build. It requires Linux.",
 	Flags: func(flags *flag.FlagSet) {
 		flags.DurationVar(&fullDefaults.turn, "turn", fullDefaults.turn, "how long a load of transactions is measured in each round")
 		flags.IntVar(&fullDefaults.txnPlan.rounds, "rounds", fullDefaults.txnPlan.rounds, "rounds of each comparison")

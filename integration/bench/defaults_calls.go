@@ -43,7 +43,8 @@ func (b *defaultsBench) oneWayCalls(ctx context.Context) error {
 				return err
 			}
 
-			release, current := costs[releasedBuild], costs[currentBuild]
+			release := costs[releasedBuild]
+			current := costs[currentBuild]
 			section.Rows = append(section.Rows, report.Row{senders, report.Nanos(release.Median(report.Time)), report.Nanos(current.Median(report.Time))})
 			b.Figure(fmt.Sprintf("time of a call ÷ %s, senders: %d (goal: 0.6)", defaultsRelease, senders), report.Ratio(current, release, report.Time))
 		}
@@ -84,7 +85,8 @@ func (b *defaultsBench) httpCPU(ctx context.Context) error {
 
 		section := b.Section("the silo's CPU time per JSON call", report.Row{"argument", defaultsRelease, "this build"})
 		for _, call := range all {
-			release, current := call.Servers[releasedBuild], call.Servers[currentBuild]
+			release := call.Servers[releasedBuild]
+			current := call.Servers[currentBuild]
 			cpuRatio := report.Ratio(current, release, report.CPU)
 			if cpuRatio == 0 {
 				return errors.New("this system does not report the CPU time of other processes")

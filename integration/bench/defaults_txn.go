@@ -128,7 +128,9 @@ func (b *defaultsBench) transfers(ctx context.Context) error {
 			}
 		}
 
-		release, uniform, skewed := all[0], all[3], all[4]
+		release := all[0]
+		uniform := all[3]
+		skewed := all[4]
 		b.AtLeast("Zipf 1.5 ÷ uniform (goal: 1)", faster(skewed, uniform), 0.9)
 		b.AtLeast("uniform ÷ "+defaultsRelease+" (goal: 2.5)", faster(uniform, release), 1.7)
 		return nil
@@ -169,7 +171,10 @@ func (b *defaultsBench) purchases(ctx context.Context) (err error) {
 			return err
 		}
 
-		standbys, release, spread, usual := all[0], all[1], all[2], all[3]
+		standbys := all[0]
+		release := all[1]
+		spread := all[2]
+		usual := all[3]
 		b.AtLeast("default ÷ "+defaultsRelease+" (goal: 2.3)", faster(usual, release), 1.7)
 		b.AtLeast("default ÷ PostgreSQL with two standbys (goal: 3)", faster(usual, standbys), 1.15)
 		b.Figure("FixedPlacement ÷ "+defaultsRelease+" (goal: 1)", faster(spread, release))
@@ -262,7 +267,8 @@ func (b *defaultsBench) busiestSilo(n int, heavy bool) func(context.Context) err
 			}
 
 			busiest := func(t trade) float64 { return t.busiest }
-			spread, usual := stats.Of(all[0], busiest), stats.Of(all[1], busiest)
+			spread := stats.Of(all[0], busiest)
+			usual := stats.Of(all[1], busiest)
 			b.AtMost("the busiest silo's CPU per purchase ÷ FixedPlacement", stats.Ratio(usual, spread), 1.1)
 			return nil
 		})

@@ -66,13 +66,19 @@ func (b *bench) disk(ctx context.Context) error {
 	if err := errors.Join(b.buildRelease(ctx), os.Setenv("GOMEMLIMIT", "576000000")); err != nil {
 		return err
 	}
+
 	open, err := openStore(ctx, b.Results)
 	if err != nil {
 		return err
 	}
 	defer open.discard()
+
 	g := &grown{store: open, wallets: wallets}
-	s := &report.Section{Title: "three silos with many states; times in seconds", Columns: report.Row{"states", "sleeping sagas", "restart", "backup", "export", "join", "most resident so far, MiB"}}
+	s := &report.Section{
+		Title:   "three silos with many states; times in seconds",
+		Columns: report.Row{"states", "sleeping sagas", "restart", "backup", "export", "join", "most resident so far, MiB"},
+	}
+
 	b.Sections = append(b.Sections, s)
 	var all []chores
 	for _, size := range []int{most / 100, most / 10, most} {
@@ -81,25 +87,33 @@ func (b *bench) disk(ctx context.Context) error {
 			if _, err := g.write(ctx, g.wallets, to, nil); err != nil {
 				return fmt.Errorf("storing wallets: %w", err)
 			}
+
 			g.wallets = to
 			if err := g.startRuns(ctx, g.wallets/10); err != nil {
 				return fmt.Errorf("starting sagas: %w", err)
 			}
+
 			b.Say("%d wallets, %d sleeping sagas", g.wallets, g.runs)
 		}
+
 		c, err := g.chores(ctx)
 		if err != nil {
 			return fmt.Errorf("with %d wallets: %w", size, err)
 		}
+
 		all = append(all, c)
-		s.Rows = append(s.Rows, report.Row{size, g.runs, report.Number(c.restart), report.Number(c.backup), report.Number(c.export), report.Number(c.join), report.Number(g.peak)})
+		s.Rows = append(s.Rows, report.Row{
+			size, g.runs, report.Number(c.restart), report.Number(c.backup), report.Number(c.export), report.Number(c.join), report.Number(g.peak),
+		})
 		b.Say("restart %.2f s, backup %.1f s, export %.1f s, join %.1f s, most resident %.0f MiB", c.restart, c.backup, c.export, c.join, g.peak)
+
 		if size == most/10 {
 			if err := g.deletions(ctx, &b.Report); err != nil {
 				return fmt.Errorf("deleting wallets: %w", err)
 			}
 		}
 	}
+
 	b.AtMost("restart: 100 times the states", all[2].restart/all[0].restart, 2)
 	b.AtMost("backup: 10 times the states", all[2].backup/all[1].backup, 13)
 	b.AtMost("export: 10 times the states", all[2].export/all[1].export, 13)
@@ -108,6 +122,7 @@ func (b *bench) disk(ctx context.Context) error {
 	if err == nil {
 		err = b.besidePostgres(ctx, g)
 	}
+
 	g.notePeak(g.Silos...)
 	b.AtMost("most resident memory of a silo ÷ 768 MB", g.peak/diskCap, 1)
 	return err
@@ -128,23 +143,28 @@ func (g *grown) write(ctx context.Context, from, to int, deleted []commit.Attemp
 	versions := make([]commit.Attempt, (to-from+inBlock-1)/inBlock)
 	blocks, ctx := errgroup.WithContext(ctx)
 	blocks.SetLimit(4)
+
 	for i := range versions {
 		first := from + i*inBlock
 		blocks.Go(func() error {
 			var seed [32]byte
 			copy(seed[:], strconv.Itoa(first))
-			random, r := rand.NewChaCha8(seed), commit.Record{Revision: 1}
+			random := rand.NewChaCha8(seed)
+			r := commit.Record{Revision: 1}
 			for n := first; n < min(first+inBlock, to); n++ {
 				key := commit.StateKey{Grain: wire.NewID("shop.Wallet", strconv.Itoa(n)), State: 1}
 				if deleted != nil {
 					r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key, Version: deleted[i]}), append(r.Writes, commit.Write{Key: key, Delete: true})
 					continue
 				}
+
 				purse := wire.AppendInt(nil, 1, int64(deposit))
 				padding := make([]byte, diskStateBytes-len(purse)-3) // tag and length
 				_, _ = random.Read(padding)
-				r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key}), append(r.Writes, commit.Write{Key: key, Value: wire.AppendString(purse, paddingField, string(padding))})
+				r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key}), append(r.Writes,
+					commit.Write{Key: key, Value: wire.AppendString(purse, paddingField, string(padding))})
 			}
+
 			r.Participant = commit.Participant{Node: g.Addr(0), Grain: r.Reads[0].Key.Grain, Activation: 1}
 			return txn.Atomic(ctx, g.client, func(ctx context.Context) error {
 				branch := link.BranchOf(wire.BlockOf(ctx))
@@ -154,6 +174,7 @@ func (g *grown) write(ctx context.Context, from, to int, deleted []commit.Attemp
 			})
 		})
 	}
+
 	return versions, blocks.Wait()
 }
 
@@ -171,26 +192,38 @@ func (g *grown) chores(ctx context.Context) (c chores, _ error) {
 		if err := s.Stop(); err != nil {
 			return c, err
 		}
+
 		took, err := seconds(func() error { return g.Restart(ctx, i) })
 		if err != nil {
 			return c, err
 		}
+
 		starts = append(starts, took)
 	}
+
 	c.restart = stats.Median(starts)
 	operator, err := cluster.Operate(ctx, cluster.Config{Silos: g.Join, Logger: rig.Quiet}, "")
 	if err != nil {
 		return c, err
 	}
 	defer operator.Close()
+
 	backup := filepath.Join(g.Dir, "backup")
 	defer os.RemoveAll(backup)
-	if c.backup, err = seconds(func() error { _, err := operator.Backup(ctx, backup, cluster.BackupOptions{}); return err }); err != nil {
+
+	c.backup, err = seconds(func() error {
+		_, err := operator.Backup(ctx, backup, cluster.BackupOptions{})
+		return err
+	})
+	if err != nil {
 		return c, err
 	}
-	if c.export, err = seconds(func() error { return g.export(backup) }); err != nil {
+
+	c.export, err = seconds(func() error { return g.export(backup) })
+	if err != nil {
 		return c, err
 	}
+
 	c.join, err = g.join(ctx, operator)
 	return c, err
 }
@@ -201,15 +234,19 @@ func (g *grown) export(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	found := 0
 	for _, err := range data.Records("shop.Wallet") {
-		if found++; err != nil {
+		found++
+		if err != nil {
 			return err
 		}
 	}
+
 	if found != g.wallets {
 		return fmt.Errorf("the backup has %d wallets", found)
 	}
+
 	return nil
 }
 
@@ -218,16 +255,21 @@ func (g *grown) join(ctx context.Context, operator *cluster.Operator) (float64, 
 	if err != nil {
 		return 0, err
 	}
-	dir, began := filepath.Join(g.Dir, "fourth"), time.Now()
+
+	dir := filepath.Join(g.Dir, "fourth")
+	began := time.Now()
 	defer os.RemoveAll(dir)
+
 	fourth, err := plainSilo(ctx, addrs[0], g.Join, dir)
 	if err != nil {
 		return 0, err
 	}
+
 	took := time.Since(began).Seconds()
 	g.notePeak(append(slices.Clone(g.Silos), fourth)...)
 	if err := fourth.Stop(); err != nil {
 		return 0, err
 	}
+
 	return took, operator.Remove(ctx, addrs[0], false, nil)
 }

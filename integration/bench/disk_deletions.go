@@ -34,14 +34,17 @@ func (g *grown) deletions(ctx context.Context, r *report.Report) error {
 	if err := g.makeAndDelete(ctx, g.wallets); err != nil {
 		return err
 	}
+
 	after, err := g.inUse(ctx)
 	if err != nil {
 		return err
 	}
+
 	r.Figure("disk of a silo before the deletions, MB", before.disk/silos/1e6)
 	r.Figure("heap of a silo before the deletions, MB", before.heap/silos/1e6)
 	r.AtMost("as many states made and deleted: disk ÷ before", after.disk/before.disk, 1.1)
 	r.AtMost("as many states made and deleted: memory ÷ before", after.heap/before.heap, 1.1)
+
 	return nil
 }
 
@@ -63,6 +66,7 @@ func (g *grown) inUse(ctx context.Context) (mean footprint, _ error) {
 		if round < useRounds-counted {
 			continue
 		}
+
 		for _, s := range g.Silos {
 			var heap float64
 			if err := s.AskJSON(ctx, "heap", &heap, time.Minute); err != nil {
@@ -70,11 +74,14 @@ func (g *grown) inUse(ctx context.Context) (mean footprint, _ error) {
 			}
 			mean.heap += heap / counted
 		}
+
 		disk, err := bytesUnder(g.Dir)
-		if mean.disk += float64(disk) / counted; err != nil {
+		mean.disk += float64(disk) / counted
+		if err != nil {
 			return mean, err
 		}
 	}
+
 	return mean, nil
 }
 
@@ -92,10 +99,13 @@ func bytesUnder(dir string) (sum int64, _ error) {
 		if errors.Is(err, fs.ErrNotExist) { // the silos run
 			return nil
 		}
+
 		if err == nil && !slices.ContainsFunc(seen, func(other fs.FileInfo) bool { return os.SameFile(file, other) }) {
 			seen, sum = append(seen, file), sum+file.Size()
 		}
+
 		return err
 	})
+
 	return sum, err
 }

@@ -29,12 +29,14 @@ func (b *bench) coldPurchases(ctx context.Context, g *grown) error {
 		return err
 	}
 	defer released.discard()
+
 	sides := []struct {
 		name  string
 		at    *store
 		among int
 		all   trades
 	}{{name: "hot, " + baseRelease, at: released, among: wallets}, {name: "hot", at: g.store, among: wallets}, {name: "uniform", at: g.store, among: g.wallets}}
+
 	for round := range 1 + diskRounds { // the first warms up
 		b.Say("purchases, round %d of %d", round, diskRounds)
 		for i := range sides {
@@ -43,22 +45,27 @@ func (b *bench) coldPurchases(ctx context.Context, g *grown) error {
 			if err != nil {
 				return fmt.Errorf("purchases, %s: %w", side.name, err)
 			}
+
 			if round > 0 {
 				side.all = append(side.all, t)
 			}
 		}
 	}
+
 	s := &report.Section{Title: "purchases", Columns: tradeColumns("wallets", "purchases/s")}
 	b.Sections = append(b.Sections, s)
+
 	for _, side := range sides {
 		s.Rows = append(s.Rows, side.all.row(side.name))
 	}
+
 	over := func(i int) (string, float64) {
 		return fmt.Sprintf("purchases: %s ÷ %s", sides[i+1].name, sides[i].name), faster(sides[i+1].all, sides[i].all)
 	}
 	name, hot := over(0)
 	b.AtLeast(name, hot, leastOfRelease)
 	b.Figure(over(1))
+
 	return nil
 }
 
@@ -68,10 +75,12 @@ func (b *bench) besidePostgres(ctx context.Context, g *grown) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
+
 	b.Say("PostgreSQL gets %d wallets", g.wallets)
 	if _, err := postgres.Ask(ctx, fmt.Sprintf(`{"Wallets": %d}`, g.wallets), 15*time.Minute); err != nil {
 		return err
 	}
+
 	s := &report.Section{Title: "purchases with all wallets", Columns: tradeColumns("", "purchases/s")}
 	all, err := b.inTurns(ctx, s, diskRounds, []load{
 		{"silos", func(ctx context.Context) (trade, error) { return g.buyAmong(ctx, g.wallets) }},
@@ -80,6 +89,7 @@ func (b *bench) besidePostgres(ctx context.Context, g *grown) (err error) {
 	if err != nil {
 		return err
 	}
+
 	b.Sections = append(b.Sections, s)
 	b.AtLeast("purchases: uniform ÷ PostgreSQL, statements", ratio(all[0].samples(), all[1].samples(), sample.perSecond), 1)
 	return nil

@@ -29,15 +29,19 @@ func (g *grown) startRuns(ctx context.Context, to int) error {
 		return err
 	}
 	defer client.Close()
+
 	starts, starting := errgroup.WithContext(ctx)
 	starts.SetLimit(diskClients)
+
 	for ; g.runs < to && starting.Err() == nil; g.runs++ {
 		id := strconv.Itoa(g.runs)
 		starts.Go(func() error { return trialPeriod.At(client, id).Start(starting, "wallet "+id) })
 	}
+
 	if err := starts.Wait(); err != nil {
 		return err
 	}
+
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		page, err := trialPeriod.List(ctx, client, txn.Unfinished, "", 100)
 		if err != nil || page.Total == to {

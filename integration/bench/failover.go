@@ -113,7 +113,8 @@ func (b *failoverBench) simulated(ctx context.Context) error {
 		table.Rows = append(table.Rows, row)
 	}
 
-	released, current := outages[releasedBuild], outages[currentBuild]
+	released := outages[releasedBuild]
+	current := outages[currentBuild]
 	b.AtMost("simulated: outage of a leader ÷ of a follower", current["leader"]/current["follower"], mostOfFollowerOutage)
 	b.AtMost("simulated: outage of a follower ÷ "+failoverRelease, current["follower"]/released["follower"], 1)
 	b.Figure("simulated: outage of a leader ÷ "+failoverRelease, current["leader"]/released["leader"])

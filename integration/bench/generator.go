@@ -16,6 +16,7 @@ func (b *bench) generator(ctx context.Context) error {
 	if err := child.Build(ctx, b.Root, "./codegen/grainc", grainc); err != nil {
 		return err
 	}
+
 	var took []float64
 	for round := range b.plan.rounds + 1 { // the first warms up
 		b.Say("generator, round %d of %d", round, b.plan.rounds)
@@ -23,10 +24,12 @@ func (b *bench) generator(ctx context.Context) error {
 		if _, err := child.Run(ctx, b.Root, grainc, "./samples/wine"); err != nil {
 			return err
 		}
+
 		if round > 0 {
 			took = append(took, time.Since(began).Seconds())
 		}
 	}
+
 	b.Beside(report.Inserts(7), "grainc on samples/wine, warm", stats.Median(took)*1e9, 8.7)
 	return nil
 }

@@ -32,12 +32,14 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	counters := make([]shop.Counter, callers)
 	drivers := make([]shop.Driver, callers)
 	for i := range callers {
 		counters[i] = shop.GetCounter(s, targetName(i))
 		drivers[i] = shop.GetDriver(s, targetName(i))
 	}
+
 	fromSilo = &rival{
 		name: "grain, from its silo",
 		calls: func(ctx context.Context, caller, n int) error {
@@ -47,9 +49,11 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 					return err
 				}
 			}
+
 			return nil
 		},
 	}
+
 	fromGrain = &rival{
 		name: "grain, from a grain",
 		calls: func(ctx context.Context, caller, n int) error {
@@ -57,6 +61,7 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 		},
 		stop: func() error { return s.Stop(context.WithoutCancel(ctx)) },
 	}
+
 	return fromSilo, fromGrain, nil
 }
 
@@ -80,15 +85,18 @@ func serveSilo(base silo.Config, packages ...func() []grains.Kind) child.Role {
 		c := base
 		c.TLS = certificates(p.Args[3]).files(siloCert)
 		c.Logger = p.Logger(slog.LevelError)
+
 		if tuned {
 			_, err := fmt.Sscan(p.Args[4], &c.Ledgers)
 			if err := errors.Join(err, tuning.Set(p.Args[5])); err != nil {
 				return err
 			}
 		}
+
 		for _, kinds := range append(packages, Grains) {
 			c.Grains = append(c.Grains, kinds()...)
 		}
+
 		return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
 			p.Tell(s.Addr())
 			if tuned {
@@ -98,6 +106,7 @@ func serveSilo(base silo.Config, packages ...func() []grains.Kind) child.Role {
 					return memory.Mallocs, tuning.Set(choice)
 				})
 			}
+
 			return child.Answer(ctx, p, liveHeap)
 		})
 	}
@@ -115,10 +124,12 @@ func newRemoteSilo(ctx context.Context, certs certificates) (*remoteSilo, error)
 	if err != nil {
 		return nil, err
 	}
+
 	client, err := connect(ctx, server.Ready, certs)
 	if err != nil {
 		return nil, errors.Join(err, server.Stop())
 	}
+
 	return &remoteSilo{server, client}, nil
 }
 
@@ -136,14 +147,17 @@ func newGrainRemoteRival(ctx context.Context, payload []byte, certs certificates
 	if err != nil {
 		return nil, err
 	}
+
 	counters := make([]shop.Counter, mostCallers)
 	for i := range counters {
 		counters[i] = shop.GetCounter(at.client, targetName(i))
 	}
+
 	name := "grain, from a client"
 	if certs != "" {
 		name += ", TLS"
 	}
+
 	return &rival{
 		name: name,
 		calls: func(ctx context.Context, caller, n int) error {
@@ -156,6 +170,7 @@ func newGrainRemoteRival(ctx context.Context, payload []byte, certs certificates
 					return errShortEcho
 				}
 			}
+
 			return nil
 		},
 		stop: at.stop,

@@ -55,6 +55,7 @@ func serveGRPC(ctx context.Context, p *child.Parent) error {
 	if err != nil {
 		return err
 	}
+
 	var options []grpc.ServerOption
 	if len(p.Args) > 0 {
 		c, err := certificates(p.Args[0]).config(siloCert)
@@ -63,37 +64,48 @@ func serveGRPC(ctx context.Context, p *child.Parent) error {
 		}
 		options = append(options, grpc.Creds(credentials.NewTLS(c)))
 	}
+
 	s := grpc.NewServer(options...)
 	s.RegisterService(&echoService, echo{})
 	go func() {
 		<-ctx.Done()
 		s.Stop()
 	}()
+
 	p.Tell(l.Addr().String())
 	if err := s.Serve(l); !errors.Is(err, grpc.ErrServerStopped) {
 		return err
 	}
+
 	return nil
 }
 
 // newGRPCRival calls a server in another process, over TLS where certs is not "".
 func newGRPCRival(ctx context.Context, payload []byte, certs certificates) (*rival, error) {
-	name, creds, args := "unary gRPC", insecure.NewCredentials(), []string(nil)
+	name := "unary gRPC"
+	creds := insecure.NewCredentials()
+	var args []string
 	if certs != "" {
 		c, err := certs.config(clientCert)
 		if err != nil {
 			return nil, err
 		}
-		name, creds, args = "unary gRPC, TLS", credentials.NewTLS(c), []string{string(certs)}
+
+		name = "unary gRPC, TLS"
+		creds = credentials.NewTLS(c)
+		args = []string{string(certs)}
 	}
+
 	server, err := child.SpawnRole(ctx, roleGRPC, args...)
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := grpc.NewClient("passthrough:///"+server.Ready, grpc.WithTransportCredentials(creds))
 	if err != nil {
 		return nil, errors.Join(err, server.Stop())
 	}
+
 	return &rival{
 		name: name,
 		calls: func(ctx context.Context, _, n int) error {
@@ -106,6 +118,7 @@ func newGRPCRival(ctx context.Context, payload []byte, certs certificates) (*riv
 					return errShortEcho
 				}
 			}
+
 			return nil
 		},
 		stop: func() error { return errors.Join(conn.Close(), server.Stop()) },

@@ -38,6 +38,7 @@ func serveIdle(ctx context.Context, p *child.Parent) error {
 	if _, err := fmt.Sscan(strings.Join(p.Args[3:], " "), &n, &after); err != nil {
 		return err
 	}
+
 	c := silo.Config{Grains: shop.Grains(), IdleAfter: time.Duration(after) * time.Millisecond, Logger: p.Logger(slog.LevelError)}
 	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error { return tellIdle(ctx, p, s, n) })
 }
@@ -49,10 +50,12 @@ func tellIdle(ctx context.Context, p *child.Parent, s *silo.Silo, n int) error {
 	if _, err := p.Hear(ctx); err != nil {
 		return nil // it is to end
 	}
+
 	took, bytes, err := activate(ctx, s, n)
 	if err != nil {
 		return err
 	}
+
 	p.Tell(fmt.Sprintf("%f %f", bytes, float64(took)/float64(n)))
 	for _, step := range []struct {
 		ended int
@@ -63,8 +66,10 @@ func tellIdle(ctx context.Context, p *child.Parent, s *silo.Silo, n int) error {
 				return nil
 			}
 		}
+
 		p.Tell(step.says)
 	}
+
 	return nil
 }
 
@@ -73,17 +78,21 @@ func activate(ctx context.Context, s *silo.Silo, n int) (took time.Duration, byt
 	if err := shop.GetIdler(s, -1).Touch(ctx); err != nil {
 		return 0, 0, err
 	}
+
 	shop.Ended.Store(0)
 	_, all := report.Held(func() struct{} {
 		began := time.Now()
 		for i := range n {
-			if err = shop.GetIdler(s, int64(i)).Touch(ctx); err != nil {
+			err = shop.GetIdler(s, int64(i)).Touch(ctx)
+			if err != nil {
 				return struct{}{}
 			}
 		}
+
 		took = time.Since(began)
 		return struct{}{}
 	})
+
 	runtime.KeepAlive(s)
 	return took, all / float64(n), err
 }
@@ -98,15 +107,20 @@ func (b *bench) idle(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		bytes, nanos = append(bytes, one.bytes), append(nanos, one.nanos)
+
+		bytes = append(bytes, one.bytes)
+		nanos = append(nanos, one.nanos)
 		quiet = append(quiet, float64(one.before.quantile(0.999))/1e6)
-		tails, spans = append(tails, float64(one.calls.quantile(0.999))/1e6), append(spans, one.calls.took.Seconds())
+		tails = append(tails, float64(one.calls.quantile(0.999))/1e6)
+		spans = append(spans, one.calls.took.Seconds())
 	}
+
 	b.AtMost(fmt.Sprintf("%d idle grains: bytes of heap each", b.plan.idle), stats.Median(bytes), 800)
 	b.Beside(report.Inserts(2), fmt.Sprintf("%d idle grains: an activation", b.plan.idle), stats.Median(nanos), 1.7)
 	b.Beside(report.RoundTrip(100), fmt.Sprintf("%d idle grains: p99.9 of other calls while all are collected", b.plan.idle), stats.Median(tails)*1e6, 430)
 	b.Figure(fmt.Sprintf("%d idle grains: p99.9 of the same calls before, ms", b.plan.idle), stats.Median(quiet))
 	b.Figure(fmt.Sprintf("%d idle grains: seconds that collecting them takes", b.plan.idle), stats.Median(spans))
+
 	return nil
 }
 
@@ -122,11 +136,13 @@ func measureIdle(ctx context.Context, n int) (figures idleFigures, err error) {
 		return figures, err
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
+
 	client, err := connect(ctx, server.Ready, "")
 	if err != nil {
 		return figures, err
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
+
 	line, err := server.Ask(ctx, "go", time.Minute)
 	if err != nil {
 		return figures, err
@@ -134,47 +150,59 @@ func measureIdle(ctx context.Context, n int) (figures idleFigures, err error) {
 	if _, err := fmt.Sscan(line, &figures.bytes, &figures.nanos); err != nil {
 		return figures, fmt.Errorf("%q: %w", line, err)
 	}
+
 	// Other grains are called all the time; what counts is from the first that is collected to the last.
 	var mu sync.Mutex
 	var calls []timed
 	over, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var callers sync.WaitGroup
 	errs := make([]error, idleCallers)
 	for i := range idleCallers {
 		callers.Go(func() {
-			to, own := shop.GetCounter(client, targetName(i)), []timed(nil)
+			to := shop.GetCounter(client, targetName(i))
+			var own []timed
 			pause := time.NewTicker(idlePause)
 			defer pause.Stop()
+
 			for over.Err() == nil {
 				began := <-pause.C
 				if _, err := to.Add(ctx, 1); err != nil {
 					errs[i] = err
 					return
 				}
+
 				own = append(own, timed{began, time.Since(began)})
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			calls = append(calls, own...)
 		})
 	}
+
 	var at [2]time.Time
 	for i, expected := range []string{"collecting", "collected"} {
 		line, err := server.Hear(ctx, 2*time.Minute)
 		if err == nil && line != expected {
 			err = fmt.Errorf("the silo says %q instead of %q", line, expected)
 		}
+
 		if err != nil {
 			cancel()
 			callers.Wait()
 			return figures, err
 		}
+
 		at[i] = time.Now()
 	}
+
 	cancel()
 	callers.Wait()
 	figures.calls.took = at[1].Sub(at[0])
+
 	for _, c := range calls {
 		switch {
 		case c.began.Add(c.took).Before(at[0]):
@@ -183,9 +211,11 @@ func measureIdle(ctx context.Context, n int) (figures idleFigures, err error) {
 			figures.calls.latencies = append(figures.calls.latencies, c.took)
 		}
 	}
+
 	if len(figures.calls.latencies) == 0 {
 		errs = append(errs, errors.New("no call was made while grains were collected"))
 	}
+
 	return figures, errors.Join(errs...)
 }
 

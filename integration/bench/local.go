@@ -18,18 +18,22 @@ var localCallers = []int{1, 64}
 // relative to RequestFuture.
 func (b *bench) local(ctx context.Context) (err error) {
 	most := localCallers[len(localCallers)-1]
-	mutex, future := newMutexRival(most), newProtoLocalRival(most)
+	mutex := newMutexRival(most)
+	future := newProtoLocalRival(most)
 	rivals := []*rival{mutex, future}
 	defer func() { err = errors.Join(err, stopAll(rivals)) }()
+
 	request, err := newProtoClusterLocalRival()
 	if err != nil {
 		return err
 	}
+
 	rivals = append(rivals, request)
 	fromSilo, fromGrain, err := newGrainLocalRivals(ctx, most)
 	if err != nil {
 		return err
 	}
+
 	rivals = append(rivals, fromSilo, fromGrain)
 	s := &report.Section{
 		Title:   "local: one process, add a number and get the sum",
@@ -39,18 +43,21 @@ func (b *bench) local(ctx context.Context) (err error) {
 			"Allocations are the whole process's. With several callers, time a call is elapsed time by calls.",
 		},
 	}
+
 	b.Sections = append(b.Sections, s)
 	for _, callers := range localCallers {
 		all, err := b.rounds(ctx, "local", rivals, b.plan.localRounds, callers, localBatch, b.plan.local)
 		if err != nil {
 			return err
 		}
+
 		for i, rival := range rivals {
 			s.Rows = append(s.Rows, report.Row{
 				rival.name, callers, report.Nanos(all[i].median(callTime)), report.Percent(all[i].spread(callTime)),
 				report.Number(all[i].median(sample.perSecond)), report.Number(all[i].median(allocs)),
 			})
 		}
+
 		for i, ours := range rivals[3:] {
 			title := func(rest string) string { return fmt.Sprintf("local %s, callers %d: %s", ours.name, callers, rest) }
 			ofRequest := ratio(all[i+3], all[1], callTime)
@@ -65,6 +72,7 @@ func (b *bench) local(ctx context.Context) (err error) {
 			b.Figure(title("time / mutex-guarded call's"), ratio(all[i+3], all[0], callTime))
 		}
 	}
+
 	return nil
 }
 

@@ -46,41 +46,51 @@ const grace = 10 * time.Second
 func (r *rival) turn(ctx context.Context, callers, batch int, d time.Duration) (sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, d+2*grace)
 	defer cancel()
+
 	// Whatever is made at the first call is made before the clock runs.
 	if err := each(callers, func(i int) error { return r.calls(ctx, i, 1) }); err != nil {
 		return sample{}, fmt.Errorf("%s: first call: %w", r.name, err)
 	}
+
 	times := make([][]time.Duration, callers)
 	for i := range times {
 		times[i] = make([]time.Duration, 0, 1024)
 	}
+
 	runtime.GC()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
+
 	start := time.Now()
 	err := each(callers, func(i int) error {
 		for begun := start; begun.Sub(start) < d; {
 			if err := r.calls(ctx, i, batch); err != nil {
 				return fmt.Errorf("%s: %w", r.name, err)
 			}
+
 			now := time.Now()
 			times[i] = append(times[i], now.Sub(begun))
 			begun = now
 		}
+
 		return nil
 	})
+
 	s := sample{took: time.Since(start)}
 	runtime.ReadMemStats(&after)
 	if err != nil {
 		return sample{}, err
 	}
+
 	all := slices.Concat(times...)
 	s.calls = batch * len(all)
 	s.allocs = float64(after.Mallocs-before.Mallocs) / float64(s.calls)
+
 	if batch == 1 {
 		slices.Sort(all)
 		s.latencies = all
 	}
+
 	return s, nil
 }
 
@@ -91,6 +101,7 @@ func each(n int, f func(i int) error) error {
 	for i := range n {
 		wg.Go(func() { errs[i] = f(i) })
 	}
+
 	wg.Wait()
 	slices.SortFunc(errs, func(a, b error) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 	return errors.Join(slices.CompactFunc(errs, func(a, b error) bool { return fmt.Sprint(a) == fmt.Sprint(b) })...)
@@ -125,13 +136,16 @@ func (b *bench) rounds(ctx context.Context, title string, rivals []*rival, round
 			if err := context.Cause(ctx); err != nil {
 				return nil, err
 			}
+
 			s, err := rivals[i].turn(ctx, callers, batch, d)
 			if err != nil {
 				return nil, err
 			}
+
 			all[i] = append(all[i], s)
 		}
 	}
+
 	return all, nil
 }
 
@@ -145,5 +159,6 @@ func stopAll(rivals []*rival) error {
 			}
 		}
 	}
+
 	return errors.Join(errs...)
 }

@@ -26,12 +26,14 @@ func newMutexRival(callers int) *rival {
 		guarded
 		_ [128]byte
 	}, callers)
+
 	for i := range targets {
 		targets[i] = new(struct {
 			guarded
 			_ [128]byte
 		})
 	}
+
 	return &rival{name: "mutex-guarded method", calls: func(_ context.Context, caller, n int) error {
 		g := &targets[caller].guarded
 		for range n {

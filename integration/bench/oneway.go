@@ -33,12 +33,14 @@ func (l bursts) rival(name string, send func(ctx context.Context, sender, target
 					return err
 				}
 			}
+
 			select {
 			case <-done:
 			case <-ctx.Done():
 				return fmt.Errorf("some calls have not run: %w", ctx.Err())
 			}
 		}
+
 		return nil
 	}}
 }
@@ -52,17 +54,22 @@ func (b *bench) oneWay(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, at.Stop(context.WithoutCancel(ctx))) }()
+
 	system := newSystem(rig.Quiet)
 	defer system.Shutdown()
+
 	props := actor.PropsFromFunc(func(c actor.Context) {
 		if sender, ok := c.Message().(int); ok {
 			pokes.Ran(sender)
 		}
 	})
-	targets, actors := make([]pokes.Target, fullBurst), make([]*actor.PID, fullBurst)
+
+	targets := make([]pokes.Target, fullBurst)
+	actors := make([]*actor.PID, fullBurst)
 	for i := range targets {
 		targets[i], actors[i] = pokes.GetTarget(at, targetName(i)), system.Root.Spawn(props)
 	}
+
 	s := &report.Section{
 		Title:   "one-way: one process, until the methods have run",
 		Columns: report.Row{"", "load", "time a call", "spread", "allocs a call"},
@@ -71,6 +78,7 @@ func (b *bench) oneWay(ctx context.Context) (err error) {
 			"One at a time, it waits after each. That time includes the wake of the sender, and has no bar.",
 		},
 	}
+
 	b.Sections = append(b.Sections, s)
 	for _, l := range []bursts{
 		{"1 sender, 1 grain", 1, 1, fullBurst}, {"64 senders, 64 grains", pokes.Senders, 1, fullBurst},
@@ -79,24 +87,31 @@ func (b *bench) oneWay(ctx context.Context) (err error) {
 		rivals := []*rival{
 			l.rival("one-way call", func(ctx context.Context, sender, i int) error { return targets[i].Poke(ctx, sender) }),
 			l.rival("call that waits", func(ctx context.Context, sender, i int) error { return targets[i].Call(ctx, sender) }),
-			l.rival("protoactor Send", func(_ context.Context, sender, i int) error { system.Root.Send(actors[i], sender); return nil }),
+			l.rival("protoactor Send", func(_ context.Context, sender, i int) error {
+				system.Root.Send(actors[i], sender)
+				return nil
+			}),
 			l.rival("one-way call without queues", func(ctx context.Context, sender, i int) error { return targets[i].PokeApart(ctx, sender) }),
 		}
+
 		all, err := b.rounds(ctx, "one-way", rivals, b.plan.localRounds, l.senders, fullBurst, b.plan.local)
 		if err != nil {
 			return err
 		}
+
 		for i, rival := range rivals {
 			s.Rows = append(s.Rows, report.Row{
 				rival.name, l.name, report.Nanos(all[i].median(callTime)), report.Percent(all[i].spread(callTime)), report.Number(all[i].median(allocs)),
 			})
 		}
+
 		title := "one-way, " + l.name + ": "
 		if name, times := title+"time / that of a call that waits", ratio(all[0], all[1], callTime); l.size > 1 {
 			b.AtMost(name, times, 1.5)
 		} else {
 			b.Figure(name, times)
 		}
+
 		b.Figure(title+"time / Send's (goal: 3)", ratio(all[0], all[2], callTime))
 		b.AtLeast(title+"gain of TrayTime", ratio(all[3], all[0], callTime), 1.05)
 		if l.size == 1 {
@@ -105,6 +120,7 @@ func (b *bench) oneWay(ctx context.Context) (err error) {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -116,14 +132,17 @@ func (b *bench) deepStacks(ctx context.Context, lone *rival) error {
 		b.Figure("gain of DeepStacks, skipped: it requires GOFLAGS=-tags=faults", 0)
 		return nil
 	}
+
 	with := func(setting string) *rival {
 		return &rival{name: setting, calls: func(ctx context.Context, sender, n int) error {
 			return errors.Join(tuning.Set(usual+" "+setting), lone.calls(ctx, sender, n))
 		}}
 	}
+
 	all, err := b.rounds(ctx, "one-way", []*rival{with("DeepStacks=true"), with("DeepStacks=false")}, b.plan.localRounds, 1, fullBurst, b.plan.local)
 	if err == nil {
 		b.AtLeast("one-way, one at a time: gain of DeepStacks", ratio(all[1], all[0], callTime), leastGain)
 	}
+
 	return errors.Join(err, tuning.Set(usual))
 }

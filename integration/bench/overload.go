@@ -37,14 +37,19 @@ func (b *bench) overload(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, at.stop()) }()
+
 	targets := make([]shop.Sleeper, sleepers)
 	for i := range targets {
 		targets[i] = shop.GetSleeper(at.client, targetName(i))
 	}
+
 	s := &report.Section{
-		Title:   fmt.Sprintf("overload: %d grains whose turns wait 1 ms, %d × what they can do is asked of them", sleepers, overloadTimes),
-		Columns: report.Row{"round", "best, calls/s", "offered", "done", "refused", "p99 of refusals", "p50 of what was done", "silo's memory before", "and most"},
+		Title: fmt.Sprintf("overload: %d grains whose turns wait 1 ms, %d × what they can do is asked of them", sleepers, overloadTimes),
+		Columns: report.Row{
+			"round", "best, calls/s", "offered", "done", "refused", "p99 of refusals", "p50 of what was done", "silo's memory before", "and most",
+		},
 	}
+
 	b.Sections = append(b.Sections, s)
 	var kept, refusals, memory []float64
 	var first, last float64
@@ -55,34 +60,41 @@ func (b *bench) overload(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
+
 		before, _ := at.server.Memory()
 		o, err := offer(ctx, targets, overloadTimes*best)
 		if err != nil {
 			return err
 		}
+
 		_, most := at.server.Memory()
 		untyped += o.other.Load()
 		kept = append(kept, o.perSecond/best)
 		refusals = append(refusals, float64(o.refused.quantile(0.99)))
 		memory = append(memory, most)
+
 		if round == 0 {
 			first = most
 		}
+
 		last = most
 		s.Rows = append(s.Rows, report.Row{
 			round + 1, report.Number(best), report.Number(o.offered), report.Number(o.perSecond), report.Number(float64(len(o.refused.latencies))),
 			report.Nanos(float64(o.refused.quantile(0.99))), report.Nanos(float64(o.done.quantile(0.5))),
 			report.Number(before) + " MiB", report.Number(most) + " MiB",
 		})
+
 		if len(o.refused.latencies) == 0 {
 			return errors.New("nothing was refused: it was no overload")
 		}
 	}
+
 	b.AtLeast("overload: throughput / best throughput", stats.Median(kept), 0.7)
 	b.Beside(report.RoundTrip(100), "overload: p99 until a call is refused", stats.Median(refusals), 870)
 	b.AtMost("overload: calls that failed in another way than by a typed refusal", float64(untyped), 0)
 	b.AtMost("overload: the silo's peak memory, last round / first round", last/first, 1.25)
 	b.AtMost("overload: the silo's peak memory, MiB", stats.Median(memory), 512)
+
 	return nil
 }
 
@@ -104,6 +116,7 @@ func bestThroughput(ctx context.Context, targets []shop.Sleeper) (float64, error
 			}
 		})
 	}
+
 	callers.Wait()
 	return float64(done.Load()) / time.Since(began).Seconds(), errors.Join(errs...)
 }
@@ -123,22 +136,27 @@ func offer(ctx context.Context, targets []shop.Sleeper, perSecond float64) (*off
 	began := time.Now()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
+
 	made, inTime := 0, 0
 	for now := range tick.C {
 		passed := now.Sub(began)
 		if passed > overloadFor || ctx.Err() != nil {
 			break
 		}
+
 		for ; float64(made) < perSecond*passed.Seconds(); made++ {
 			to := targets[made%len(targets)]
 			calls.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, overloadDeadline)
 				defer cancel()
+
 				start := time.Now()
 				err := to.Sleep(ctx)
 				took := time.Since(start)
+
 				mu.Lock()
 				defer mu.Unlock()
+
 				switch {
 				case err == nil:
 					o.done.latencies = append(o.done.latencies, took)
@@ -153,10 +171,12 @@ func offer(ctx context.Context, targets []shop.Sleeper, perSecond float64) (*off
 			})
 		}
 	}
+
 	calls.Wait()
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
+
 	o.offered, o.perSecond = float64(made)/overloadFor.Seconds(), float64(inTime)/overloadFor.Seconds()
 	return o, nil
 }

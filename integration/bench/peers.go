@@ -49,14 +49,17 @@ func (b *bench) startPeer(ctx context.Context, name string, args ...string) (_ *
 	if err != nil {
 		return nil, nil, err
 	}
+
 	dir, err := os.MkdirTemp(b.Results, name+"-")
 	if err != nil {
 		return nil, nil, err
 	}
+
 	peer, err := child.SpawnProgram(ctx, program, append([]string{name, dir}, args...)...)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("%s: %w", name, err), os.RemoveAll(dir))
 	}
+
 	return peer, func() error { return errors.Join(peer.Stop(), os.RemoveAll(dir)) }, nil
 }
 
@@ -69,8 +72,10 @@ func (b *bench) peers(ctx context.Context, s *store, p txnPlan) (err error) {
 			return failed
 		}
 		defer func() { err = errors.Join(err, stop()) }()
+
 		others[name] = peer
 	}
+
 	for _, among := range []int{items, 1} {
 		section := &report.Section{
 			Title: fmt.Sprintf("purchases beside other systems; items: %d", among), Columns: tradeColumns("", "purchases/s"),
@@ -80,20 +85,24 @@ func (b *bench) peers(ctx context.Context, s *store, p txnPlan) (err error) {
 				fmt.Sprintf("etcd: %d clients in the process of its three members. Serializable. A majority has synced.", peerClients),
 			},
 		}
+
 		loads := []load{
 			s.buying("silos", manyClients, among, p.turn),
 			peerLoad(others["postgres"], "function", among, p.turn), peerLoad(others["postgres"], "statements", among, p.turn),
 			peerLoad(others["etcd"], "STM", among, p.turn),
 		}
+
 		all, err := b.inTurns(ctx, section, p.rounds, loads)
 		if err != nil {
 			return err
 		}
+
 		b.Sections = append(b.Sections, section)
 		for i, l := range loads[1:] {
 			b.Figure(fmt.Sprintf("items: %d, silos ÷ %s", among, l.name), ratio(all[0].samples(), all[i+1].samples(), sample.perSecond))
 		}
 	}
+
 	return nil
 }
 
@@ -116,6 +125,7 @@ func (t peerTurn) at(peer *child.Process, name string) load {
 			Took           time.Duration
 			Latencies      []time.Duration
 		}
+
 		err := peer.AskJSON(ctx, t, &r, t.Time+time.Minute)
 		return trade{sample: sample{calls: int(r.Commits), took: r.Took, latencies: r.Latencies}, commits: r.Commits, tries: r.Tries}, err
 	}}

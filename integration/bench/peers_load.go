@@ -28,17 +28,21 @@ func (b *bench) atEqualLoads(ctx context.Context, s *store, p txnPlan, clients .
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
+
 	both := func(n int) []load {
 		name := fmt.Sprintf("clients: %d", n)
 		return []load{s.buying("silos, "+name, n, items, p.turn), peerTurn{Way: "function", Clients: n, Items: items, Time: p.turn}.at(postgres, name)}
 	}
+
 	if _, err := b.inTurns(ctx, &report.Section{}, 1, both(peerClients)); err != nil {
 		return nil, nil, err
 	}
+
 	var loads []load
 	for _, n := range clients {
 		loads = append(loads, both(n)...)
 	}
+
 	section := &report.Section{
 		Title: fmt.Sprintf("purchases of %d items at equal load", items), Columns: tradeColumns("", "purchases/s"),
 		Notes: []string{
@@ -46,14 +50,18 @@ func (b *bench) atEqualLoads(ctx context.Context, s *store, p txnPlan, clients .
 			fmt.Sprintf("PostgreSQL: one function. Read committed. One server has synced. The clients share %d connections.", peerClients),
 		},
 	}
+
 	all, err := b.inTurns(ctx, section, p.rounds, loads)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	b.Sections = append(b.Sections, section)
 	for i := range clients {
-		ours, theirs = append(ours, all[2*i].samples()), append(theirs, all[2*i+1].samples())
+		ours = append(ours, all[2*i].samples())
+		theirs = append(theirs, all[2*i+1].samples())
 	}
+
 	return ours, theirs, nil
 }
 
@@ -62,9 +70,11 @@ func (b *bench) equalLoad(ctx context.Context, s *store, p txnPlan) error {
 	if err != nil {
 		return err
 	}
+
 	name := fmt.Sprintf("%d clients each, silos ÷ PostgreSQL: ", peerClients)
 	b.Figure(name+"rate", ratio(ours[0], theirs[0], sample.perSecond))
 	b.Figure(name+"p99", ratio(ours[0], theirs[0], p99))
+
 	return nil
 }
 
@@ -74,7 +84,9 @@ func (b *bench) loadCurve(ctx context.Context, s *store, p txnPlan) error {
 	if err != nil {
 		return err
 	}
-	silos, postgres := curveOf("three silos", 0, ours), curveOf("one PostgreSQL", 1, theirs)
+
+	silos := curveOf("three silos", 0, ours)
+	postgres := curveOf("one PostgreSQL", 1, theirs)
 	for i, its := range postgres.Points {
 		best := 0.0
 		for _, at := range silos.Points {
@@ -82,8 +94,10 @@ func (b *bench) loadCurve(ctx context.Context, s *store, p txnPlan) error {
 				best = max(best, at.X)
 			}
 		}
+
 		b.Figure(fmt.Sprintf("rate of silos ÷ PostgreSQL, within its p99 at %d clients (goal: 2)", curveClients[i]), best/its.X)
 	}
+
 	svg, err := chart.Chart{
 		Title: "Purchases, by the number of clients", X: "purchases a second", Y: "p99 in milliseconds", Log: true,
 		Curves: []chart.Curve{silos, postgres},
@@ -91,6 +105,7 @@ func (b *bench) loadCurve(ctx context.Context, s *store, p txnPlan) error {
 	if err != nil {
 		return err
 	}
+
 	file := filepath.Join(b.Results, curveFile)
 	b.Say("the plot goes to %s", file)
 	return os.WriteFile(file, svg, 0o644)
@@ -102,5 +117,6 @@ func curveOf(name string, style int, all []samples) chart.Curve {
 		c.Points[i].X, c.Points[i].Y = s.median(sample.perSecond), s.median(p99)/1e6
 		c.Labels = append(c.Labels, strconv.Itoa(curveClients[i]))
 	}
+
 	return c
 }

@@ -26,20 +26,24 @@ func (b *bench) realNetwork(ctx context.Context, p txnPlan) (err error) {
 	ours, theirs := delay.New(injected), delay.New(injected)
 	defer ours.Close()
 	defer theirs.Close()
+
 	s, err := b.distantStore(ctx, ours)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
+
 	postgres, stop, err := b.distantPostgres(ctx, theirs)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
+
 	function := func(clients, connections int, d time.Duration) load {
 		t := peerTurn{Way: "function", Clients: clients, Connections: connections, Items: items, Time: d}
 		return t.at(postgres, fmt.Sprintf("clients: %d, connections: %d", clients, connections))
 	}
+
 	section := &report.Section{
 		Title:   fmt.Sprintf("purchases of %d items, with %v each way between servers and %[2]v more for each sync", items, injected),
 		Columns: tradeColumns("", "purchases/s"),
@@ -48,10 +52,12 @@ func (b *bench) realNetwork(ctx context.Context, p txnPlan) (err error) {
 			"The clients of both have no delay.",
 		},
 	}
+
 	lone, err := b.inTurns(ctx, section, p.rounds, []load{s.buying("silos, clients: 1", 1, items, p.turn/4), function(1, 1, p.turn/4)})
 	if err != nil {
 		return err
 	}
+
 	all, err := b.inTurns(ctx, section, p.rounds, []load{
 		s.buying(fmt.Sprintf("silos, clients: %d", manyClients), manyClients, items, p.turn),
 		function(manyClients, manyClients/4, p.turn), function(manyClients, manyClients/2, p.turn), function(manyClients, manyClients, p.turn),
@@ -59,16 +65,20 @@ func (b *bench) realNetwork(ctx context.Context, p txnPlan) (err error) {
 	if err != nil {
 		return err
 	}
+
 	section.Notes = append(section.Notes, "Delayed for silos: "+ours.String(), "Delayed for PostgreSQL: "+theirs.String())
 	b.Sections = append(b.Sections, section)
+
 	for _, l := range lone {
 		if took := l.samples().median(p50); took < float64(3*injected) {
 			return fmt.Errorf("a lone purchase took %s, less than a round trip and a sync: the delays have no effect", report.Nanos(took))
 		}
 	}
+
 	over := func(i int) float64 { return ratio(all[0].samples(), all[i].samples(), sample.perSecond) }
 	b.AtLeast(fmt.Sprintf("real network, %d clients, silos ÷ PostgreSQL: rate (goal: 2)", manyClients), min(over(1), over(2), over(3)), 1)
 	b.Figure("real network, 1 client, silos ÷ PostgreSQL: p50", ratio(lone[0].samples(), lone[1].samples(), p50))
+
 	return nil
 }
 
@@ -83,11 +93,13 @@ func (b *bench) distantStore(ctx context.Context, d *delay.Injector) (*store, er
 		if err := errors.Join(d.Relay(advertised, port), d.Relay(advertised+1, port+1)); err != nil {
 			return nil, err
 		}
+
 		listen := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 		err = d.Syncs(func() (err error) {
 			silo, err = plainSilo(ctx, listen+" "+addr, join, dir)
 			return err
 		})
+
 		return silo, err
 	})
 }
@@ -101,9 +113,11 @@ func (b *bench) distantPostgres(ctx context.Context, d *delay.Injector) (peer *c
 	if err := d.Relay(port+1, port); err != nil {
 		return nil, nil, err
 	}
+
 	err = d.Syncs(func() (err error) {
 		peer, stop, err = b.startPeer(ctx, "standby", strconv.Itoa(port), strconv.Itoa(port+1))
 		return err
 	})
+
 	return peer, stop, err
 }

@@ -51,25 +51,34 @@ func (p *placement) open(ctx context.Context) (err error) {
 	if err := errors.Join(tuning.Set("LaneTime=0"), tuning.Set("")); err != nil { // fails in a build without the tag
 		return err
 	}
+
 	shopSilo, err := p.buildShopSilo(ctx, placementRelease)
 	if err != nil {
 		return err
 	}
+
 	p.Cleanup(func() {
 		for _, s := range []*store{p.spread, p.placed, p.alone, p.released} {
 			s.discard()
 		}
 	})
+
 	p.Say("four clusters start")
-	if p.spread, err = openStoreOf(ctx, p.Results, silos, tunedSilo(roleSilo, 0, "")); err != nil {
+	p.spread, err = openStoreOf(ctx, p.Results, silos, tunedSilo(roleSilo, 0, ""))
+	if err != nil {
 		return err
 	}
-	if p.placed, err = openStoreOf(ctx, p.Results, silos, tunedSilo(rolePlaced, 0, "")); err != nil {
+
+	p.placed, err = openStoreOf(ctx, p.Results, silos, tunedSilo(rolePlaced, 0, ""))
+	if err != nil {
 		return err
 	}
-	if p.alone, err = openStoreOf(ctx, p.Results, 1, tunedSilo(roleSilo, 0, "")); err != nil {
+
+	p.alone, err = openStoreOf(ctx, p.Results, 1, tunedSilo(roleSilo, 0, ""))
+	if err != nil {
 		return err
 	}
+
 	p.released, err = openStoreOf(ctx, p.Results, silos, rig.Program([]string{shopSilo, child.Serve}, "silo"))
 	return err
 }
@@ -83,10 +92,12 @@ func (p *placement) allocations(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	spread, released := all[0], all[1]
 	allocations := func(t trade) float64 { return t.allocations }
 	p.Figure("allocations per purchase, spread", spread.median(allocations))
 	p.AtMost("the same ÷ "+placementRelease+" (goal: 0.4)", spread.median(allocations)/released.median(allocations), 0.7)
+
 	return nil
 }
 
@@ -97,10 +108,12 @@ func (p *placement) counted(s *store, name string) load {
 		if err != nil {
 			return trade{}, err
 		}
+
 		t, err := s.buy(ctx, peerClients, items, p.turn)
 		if err != nil {
 			return t, err
 		}
+
 		after, err := s.tuneAndCount(ctx, "")
 		t.allocations = float64(after-before) / float64(t.commits)
 		return t, cmp.Or(err, s.checkBooks(ctx))
@@ -112,11 +125,13 @@ func (p *placement) compare(ctx context.Context, title, rate string, loads []loa
 	if _, err := p.inTurns(ctx, &report.Section{}, 1, loads); err != nil {
 		return nil, err
 	}
+
 	section := &report.Section{Title: title, Columns: tradeColumns("", rate), Notes: []string{"All processes share this machine's cores and disk."}}
 	all, err := p.inTurns(ctx, section, p.txnPlan.rounds, loads)
 	if err == nil {
 		p.Sections = append(p.Sections, section)
 	}
+
 	return all, err
 }
 
@@ -131,8 +146,10 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 			return failed
 		}
 		defer func() { err = errors.Join(err, stop()) }()
+
 		peers = append(peers, peerLoad(peer, "function", items, p.turn))
 	}
+
 	peers[1].name += ", two standbys"
 	all, err := p.compare(ctx, fmt.Sprintf("purchases of %d items by %d clients", items, peerClients), "purchases/s", []load{
 		p.alone.buying("one silo", peerClients, items, p.turn), peers[0], peers[1],
@@ -143,7 +160,13 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	alone, postgres, standbys, placed, spread, released := all[0], all[1], all[2], all[3], all[4], all[5]
+
+	alone := all[0]
+	postgres := all[1]
+	standbys := all[2]
+	placed := all[3]
+	spread := all[4]
+	released := all[5]
 	p.AtLeast("purchases, with the ledger ÷ spread (goal: 2.5)", faster(placed, spread), 1.4)
 	p.Figure("purchases, with the ledger ÷ PostgreSQL with two standbys (goal: 3)", faster(placed, standbys))
 	p.Figure("purchases, spread ÷ PostgreSQL with two standbys (goal: 1.5)", faster(spread, standbys))
@@ -151,6 +174,7 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 	p.AtLeast("purchases, one silo ÷ one PostgreSQL (goal: 4)", faster(alone, postgres), 1.5)
 	p.AtLeast("purchases, spread ÷ "+placementRelease+" (goal: 1)", faster(spread, released), leastOfRelease)
 	p.Figure("purchases, three spread silos ÷ one PostgreSQL", faster(spread, postgres))
+
 	return nil
 }
 
@@ -163,6 +187,7 @@ func (p *placement) transferring(s *store, name string, skew float64, choice str
 				return trade{}, err
 			}
 		}
+
 		return s.load(ctx, bankClients, p.turn, func(ctx context.Context, r *rand.Rand) (int64, error) {
 			ids := z.draw(r, transferSize)
 			return shop.GetAccount(s.client, ids[0]).Transfer(ctx, price, ids[1:])
@@ -180,26 +205,33 @@ func (p *placement) transfers(ctx context.Context) error {
 			return err
 		}
 	}
+
 	local := []string{"with the ledger", "one silo"}
 	var loads []load
 	for i, name := range local {
 		loads = append(loads, p.transferring(stores[i], name+", uniform, no lane", 0, "LaneTime=0"),
 			p.transferring(stores[i], name+", uniform", 0, ""), p.transferring(stores[i], name+", Zipf 1.5", skew, ""))
 	}
+
 	loads = append(loads, p.transferring(p.spread, "spread, Zipf 1.5", skew, ""),
 		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, placementRelease+", uniform", 0, ""))
 	all, err := p.compare(ctx, fmt.Sprintf("transfers without a plan, among %d accounts by %d clients", p.accounts, bankClients), "transfers/s", loads)
 	for i := 0; i < len(stores) && err == nil; i++ {
 		err = stores[i].checkAccounts(ctx, p.accounts)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	for i, name := range local {
-		without, with, skewed := all[3*i], all[3*i+1], all[3*i+2]
+		without := all[3*i]
+		with := all[3*i+1]
+		skewed := all[3*i+2]
 		p.AtLeast(name+": Zipf 1.5 ÷ the faster uniform (goal: 0.95)", min(faster(skewed, without), faster(skewed, with)), 0.5)
 		p.AtMost(name+": Zipf 1.5, tries", 1+skewed.median(trade.aborts), 1.1)
 	}
+
 	p.Figure("spread: Zipf 1.5 ÷ uniform", faster(all[6], all[7]))
 	p.AtLeast("uniform transfers, spread ÷ "+placementRelease+" (goal: 1.5)", faster(all[7], all[8]), 1.15)
 	return nil
@@ -211,10 +243,12 @@ func (p *placement) outages(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	spread, err := p.outage(ctx, p.spread)
 	if err != nil {
 		return err
 	}
+
 	p.Figure("outage when the leader's silo is killed, spread, s", spread.Seconds())
 	p.AtMost("the same, with the ledger ÷ spread (goal: 1)", float64(placed)/float64(spread), 1.5)
 	return nil
@@ -228,13 +262,16 @@ func (p *placement) outage(ctx context.Context, s *store) (time.Duration, error)
 	if err != nil {
 		return 0, err
 	}
+
 	leader := slices.IndexFunc(s.Silos, func(silo *child.Process) bool { return silo.Ready == status.LedgerLeader })
 	if leader < 0 {
 		return 0, errors.New("no silo leads the ledger")
 	}
 	defer time.AfterFunc(time.Second, s.Silos[leader].Kill).Stop()
+
 	t, err := s.load(ctx, peerClients, during, func(ctx context.Context, r *rand.Rand) (int64, error) {
-		wallet, item := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))), shop.ItemID(r.IntN(items))
+		wallet := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets)))
+		item := shop.ItemID(r.IntN(items))
 		for {
 			if tries, err := wallet.Buy(ctx, item); err == nil || ctx.Err() != nil {
 				return tries, err
@@ -244,5 +281,6 @@ func (p *placement) outage(ctx context.Context, s *store) (time.Duration, error)
 	if err != nil {
 		return 0, err
 	}
+
 	return slices.Max(t.latencies), nil
 }

@@ -53,6 +53,7 @@ func newProtoLocalRival(callers int) *rival {
 	for i := range targets {
 		targets[i] = system.Root.Spawn(protoCounterProps)
 	}
+
 	return &rival{
 		name: "protoactor RequestFuture",
 		calls: func(_ context.Context, caller, n int) error {
@@ -65,9 +66,13 @@ func newProtoLocalRival(callers int) *rival {
 					return fmt.Errorf("answered with a %T", out)
 				}
 			}
+
 			return nil
 		},
-		stop: func() error { system.Shutdown(); return nil },
+		stop: func() error {
+			system.Shutdown()
+			return nil
+		},
 	}
 }
 
@@ -82,11 +87,13 @@ func startRemote(log *slog.Logger) (*actor.ActorSystem, *remote.Remote) {
 func serveRemote(ctx context.Context, p *child.Parent) error {
 	system, r := startRemote(p.Logger(slog.LevelError))
 	defer r.Shutdown(false)
+
 	for i := range mostCallers {
 		if _, err := system.Root.SpawnNamed(protoCounterProps, targetName(i)); err != nil {
 			return err
 		}
 	}
+
 	p.Tell(system.Address())
 	<-ctx.Done()
 	return nil
@@ -97,11 +104,13 @@ func newProtoRemoteRival(ctx context.Context, payload []byte) (*rival, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	system, r := startRemote(rig.Quiet)
 	targets := make([]*actor.PID, mostCallers)
 	for i := range targets {
 		targets[i] = actor.NewPID(server.Ready, targetName(i))
 	}
+
 	return &rival{
 		name: "protoactor remote RequestFuture",
 		calls: func(_ context.Context, caller, n int) error {
@@ -111,6 +120,7 @@ func newProtoRemoteRival(ctx context.Context, payload []byte) (*rival, error) {
 					return err
 				}
 			}
+
 			return nil
 		},
 		stop: func() error {
@@ -128,5 +138,6 @@ func checkProtoEcho(out any, err error, payload []byte) error {
 	if bytes, ok := out.(*wrapperspb.BytesValue); !ok || len(bytes.Value) != len(payload) {
 		return errShortEcho
 	}
+
 	return nil
 }

@@ -36,11 +36,13 @@ func (f fixedMembers) StartMember(c *cluster.Cluster) error {
 	if err != nil {
 		return err
 	}
+
 	self := &cluster.Member{Host: host, Port: int32(port), Id: c.ActorSystem.ID, Kinds: c.GetClusterKinds()}
 	others, err := f.meet(self)
 	if err != nil {
 		return err
 	}
+
 	c.MemberList.UpdateClusterTopology(append(others, self))
 	return nil
 }
@@ -58,6 +60,7 @@ func startMember(log *slog.Logger, f fixedMembers, kinds ...*cluster.Kind) (c *c
 			err = fmt.Errorf("start a cluster member: %v", r)
 		}
 	}()
+
 	c = cluster.New(newSystem(log), cluster.Configure("bench", f, disthash.New(), remote.Configure("127.0.0.1", 0), cluster.WithKinds(kinds...)))
 	c.StartMember()
 	return c, nil
@@ -71,6 +74,7 @@ func newProtoClusterLocalRival() (*rival, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &rival{
 		name: "protoactor cluster.Request",
 		calls: func(_ context.Context, caller, n int) error {
@@ -84,9 +88,13 @@ func newProtoClusterLocalRival() (*rival, error) {
 					return fmt.Errorf("answered with a %T", out)
 				}
 			}
+
 			return nil
 		},
-		stop: func() error { c.Shutdown(false); return nil },
+		stop: func() error {
+			c.Shutdown(false)
+			return nil
+		},
 	}, nil
 }
 
@@ -96,17 +104,20 @@ func serveCluster(ctx context.Context, p *child.Parent) error {
 		if err != nil {
 			return nil, err
 		}
+
 		p.Tell(string(line))
 		answer, err := p.Hear(ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		other := new(cluster.Member)
 		return []*cluster.Member{other}, json.Unmarshal([]byte(answer), other)
 	}}, newProtoKind())
 	if err != nil {
 		return err
 	}
+
 	<-ctx.Done()
 	c.Shutdown(false)
 	return nil
@@ -119,20 +130,24 @@ func newProtoClusterRemoteRival(ctx context.Context, payload []byte) (*rival, er
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := startMember(rig.Quiet, fixedMembers{func(self *cluster.Member) ([]*cluster.Member, error) {
 		line, err := json.Marshal(self)
 		if err != nil {
 			return nil, err
 		}
+
 		other := new(cluster.Member)
 		if err := json.Unmarshal([]byte(server.Ready), other); err != nil {
 			return nil, err
 		}
+
 		return []*cluster.Member{other}, server.Tell(string(line))
 	}})
 	if err != nil {
 		return nil, errors.Join(err, server.Stop())
 	}
+
 	return &rival{
 		name: "protoactor cluster.Request",
 		calls: func(_ context.Context, caller, n int) error {
@@ -143,6 +158,7 @@ func newProtoClusterRemoteRival(ctx context.Context, payload []byte) (*rival, er
 					return err
 				}
 			}
+
 			return nil
 		},
 		stop: func() error {

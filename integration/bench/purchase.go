@@ -43,15 +43,21 @@ func openStore(ctx context.Context, results string) (*store, error) {
 // openStoreOf is openStore with other silos.
 func openStoreOf(ctx context.Context, results string, n int, launch rig.Launch) (_ *store, err error) {
 	s := &store{}
+
 	// Beside the results, not in the system's directory for temporary files: that may be memory.
-	if s.Processes, err = rig.Spawn(ctx, n, results, launch); err != nil {
+	s.Processes, err = rig.Spawn(ctx, n, results, launch)
+	if err != nil {
 		return nil, err
 	}
-	if s.client, err = connect(ctx, s.Join, ""); err != nil {
+
+	s.client, err = connect(ctx, s.Join, "")
+	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, child.StartWithin)
 	defer cancel()
+
 	err = split(wallets, func(i int) error {
 		return shop.GetWallet(s.client, shop.WalletID(i)).Deposit(bounded, deposit)
 	})
@@ -61,6 +67,7 @@ func openStoreOf(ctx context.Context, results string, n int, launch rig.Launch) 
 	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
+
 	return s, nil
 }
 
@@ -89,6 +96,7 @@ func (s *store) tuneAndCount(ctx context.Context, choice string) (allocations ui
 		}
 		allocations += one
 	}
+
 	return allocations, nil
 }
 
@@ -118,6 +126,7 @@ func (s *store) checkBooks(ctx context.Context) error {
 	if err := books.check(); err != nil {
 		return fmt.Errorf("the run is thrown away: %w", err)
 	}
+
 	return nil
 }
 
@@ -134,6 +143,7 @@ func (b *bench) purchases(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, open.close()) }()
+
 	s := &report.Section{
 		Title:   fmt.Sprintf("purchase: %d silo processes; debit one of %d wallets, take one of %d items, insert an order", silos, wallets, items),
 		Columns: tradeColumns("clients", "purchases/s"),
@@ -144,6 +154,7 @@ func (b *bench) purchases(ctx context.Context) (err error) {
 			"After each round money, stock and orders are compared; a run in which they differ is thrown away.",
 		},
 	}
+
 	found := &report.Report{} // counts only once everything is known to be conserved
 	for _, clients := range purchaseClients {
 		var all trades
@@ -153,16 +164,21 @@ func (b *bench) purchases(ctx context.Context) (err error) {
 			if errors.As(err, new(*notConserved)) {
 				b.Require(conservation, 0, report.None, false)
 			}
+
 			if err != nil {
 				return err
 			}
+
 			all = append(all, t)
 		}
+
 		figures(found, s, clients, all)
 	}
+
 	b.Bars = append(b.Bars, found.Bars...)
 	b.Require(conservation, 1, report.None, true)
 	b.Sections = append(b.Sections, s)
+
 	return nil
 }
 
@@ -178,6 +194,7 @@ func figures(r *report.Report, s *report.Section, clients int, all trades) {
 	r.Figure(title("p99, ms"), all.samples().median(p99)/1e6)
 	r.Figure(title("p999, ms"), all.samples().median(p999)/1e6)
 	r.Figure(title("aborts a commit"), all.median(trade.aborts))
+
 	if cost := all.median(trade.cost); cost > 0 {
 		r.Figure(title("silos' CPU a commit, ms"), cost/1e6)
 	}

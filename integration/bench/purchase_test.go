@@ -22,10 +22,13 @@ func TestPurchasesAreConserved(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three processes")
 	}
+
 	t.Parallel()
+
 	b := &bench{&report.Run{Results: t.TempDir(), Progress: io.Discard}, plan{purchaseRounds: 1, purchase: 200 * time.Millisecond}}
 	require.NoError(t, b.purchases(t.Context()))
 	require.Contains(t, b.Bars, report.Bar{Bar: conservation, Value: 1, Required: report.None, OK: true})
+
 	left, err := os.ReadDir(b.Results)
 	require.NoError(t, err)
 	require.Empty(t, left, "the silos' directories are removed")

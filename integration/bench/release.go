@@ -66,6 +66,7 @@ var releaseBenchmark = report.Benchmark{
 			pairs: report.Plan(r, 3, 1),
 			turns: make([][2]trades, len(releaseLoads)),
 		}
+
 		return []report.Part{{Measure: b.build}, {Name: "cpu", Measure: b.compare}}
 	},
 }
@@ -83,7 +84,8 @@ func (b *bench) buildShopSilo(ctx context.Context, release string) (string, erro
 }
 
 func (b *releaseBench) build(ctx context.Context) (err error) {
-	if b.programs[releasedBuild], err = b.buildShopSilo(ctx, releases.Release); err != nil {
+	b.programs[releasedBuild], err = b.buildShopSilo(ctx, releases.Release)
+	if err != nil {
 		return err
 	}
 
@@ -103,7 +105,8 @@ func (b *releaseBench) compare(ctx context.Context) error {
 		"A durable call includes the transaction that makes it. A saga has three steps that each credit an account.",
 		"The client is this build in both cases, and its CPU time does not count.")
 	for i, l := range releaseLoads {
-		released, current := b.turns[i][releasedBuild], b.turns[i][currentBuild]
+		released := b.turns[i][releasedBuild]
+		current := b.turns[i][currentBuild]
 		table.Rows = append(table.Rows, released.row(l.name+", "+releases.Release), current.row(l.name+", this build"))
 
 		ratio := stats.Ratio(stats.Of(current, trade.cost), stats.Of(released, trade.cost))

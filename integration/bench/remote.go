@@ -40,16 +40,20 @@ func (b *bench) between(ctx context.Context, certs certificates) (err error) {
 		func() (*rival, error) { return newGRPCRival(ctx, payload, certs) },
 		func() (*rival, error) { return newGrainRemoteRival(ctx, payload, certs) },
 	}
+
 	name, how := "remote", "without encryption"
 	if certs == "" {
 		starts = append(starts,
 			func() (*rival, error) { return newProtoClusterRemoteRival(ctx, payload) },
 			func() (*rival, error) { return newProtoRemoteRival(ctx, payload) })
 	} else {
-		name, how = "remote, TLS", "TLS 1.3, certificates at both ends"
+		name = "remote, TLS"
+		how = "TLS 1.3, certificates at both ends"
 	}
+
 	var rivals []*rival
 	defer func() { err = errors.Join(err, stopAll(rivals)) }()
+
 	for _, start := range starts {
 		rival, err := start()
 		if err != nil {
@@ -57,6 +61,7 @@ func (b *bench) between(ctx context.Context, certs certificates) (err error) {
 		}
 		rivals = append(rivals, rival)
 	}
+
 	s := &report.Section{
 		Title:   fmt.Sprintf("%s: two processes, loopback TCP, %s, %d bytes each way", name, how, payloadSize),
 		Columns: report.Row{"", "callers", "calls/s", "spread", "p50", "p99", "allocs a call"},
@@ -66,31 +71,37 @@ func (b *bench) between(ctx context.Context, certs certificates) (err error) {
 			"protoactor-go's requests have a timeout of 5 s, the others' a context with a deadline. Allocations are the caller's process's.",
 		},
 	}
+
 	b.Sections = append(b.Sections, s)
 	for _, callers := range remoteCallers {
 		all, err := b.rounds(ctx, name, rivals, b.plan.remoteRounds, callers, 1, b.plan.remote)
 		if err != nil {
 			return err
 		}
+
 		for i, rival := range rivals {
 			s.Rows = append(s.Rows, report.Row{
 				rival.name, callers, report.Number(all[i].median(sample.perSecond)), report.Percent(all[i].spread(sample.perSecond)),
 				report.Nanos(all[i].median(p50)), report.Nanos(all[i].median(p99)), report.Number(all[i].median(allocs)),
 			})
 		}
+
 		unary, ours := all[0], all[1]
 		title := func(rest string) string { return fmt.Sprintf("%s, callers %d: %s", name, callers, rest) }
 		if callers == 1 {
 			b.AtMost(title("p50 / unary gRPC's"), ratio(ours, unary, p50), 1.1)
 			continue
 		}
+
 		b.AtLeast(title("calls/s / unary gRPC's"), ratio(ours, unary, sample.perSecond), 2.5)
 		if certs == "" {
 			b.AtLeast(title("calls/s / cluster.Request's"), ratio(ours, all[2], sample.perSecond), 2)
 			b.Figure(title("calls/s / remote RequestFuture's"), ratio(ours, all[3], sample.perSecond))
 		}
+
 		b.Figure(title("allocations a call, at the caller"), ours.median(allocs))
 	}
+
 	return nil
 }
 

@@ -42,6 +42,7 @@ func (b *bench) rest(ctx context.Context) error {
 	if err := b.buildRelease(ctx); err != nil {
 		return err
 	}
+
 	sides := [2]struct {
 		name                   string
 		launch                 rig.Launch
@@ -50,6 +51,7 @@ func (b *bench) rest(ctx context.Context) error {
 		{name: "this build", launch: plainSilo},
 		{name: baseRelease, launch: b.releasedSilo()},
 	}
+
 	own, earlier := &sides[0], &sides[1]
 	victims := []victim{leadsMembership, leadsLedger, leadsNothing}
 	var longer []float64
@@ -60,26 +62,40 @@ func (b *bench) rest(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", side.name, err)
 			}
+
 			got, err := s.rest(ctx, victims[pair%len(victims)])
-			if s.discard(); err != nil {
+			s.discard()
+			if err != nil {
 				return fmt.Errorf("%s: %w", side.name, err)
 			}
+
 			b.Say("%s: %.0f context switches a second, an outage of %s", side.name, got.switches, report.Nanos(got.outage))
 			side.switches, side.cpu, side.outages = append(side.switches, got.switches), append(side.cpu, got.cpu), append(side.outages, got.outage)
 		}
+
 		longer = append(longer, own.outages[pair]/earlier.outages[pair])
 	}
+
 	s := &report.Section{
 		Title: "three idle silo processes", Columns: report.Row{"", "context switches a second", "of a core", "outage"},
-		Notes: []string{"An outage lasts from SIGKILL until a block has committed at each of 64 grains. The victims take turns: the leader of each log, and a follower."},
+		Notes: []string{"An outage lasts from SIGKILL until a block has committed at each of 64 grains. The victims take turns: " +
+			"the leader of each log, and a follower."},
 	}
+
 	b.Sections = append(b.Sections, s)
 	for _, side := range sides {
-		s.Rows = append(s.Rows, report.Row{side.name, report.Number(stats.Median(side.switches)), report.Percent(stats.Median(side.cpu)), report.Nanos(stats.Median(side.outages))})
+		s.Rows = append(s.Rows, report.Row{
+			side.name,
+			report.Number(stats.Median(side.switches)),
+			report.Percent(stats.Median(side.cpu)),
+			report.Nanos(stats.Median(side.outages)),
+		})
 	}
+
 	b.Figure("context switches of three idle silos ÷ "+baseRelease+" (goal: 0.4)", stats.Median(own.switches)/stats.Median(earlier.switches))
 	b.Figure("outage ÷ "+baseRelease, stats.GeometricMean(longer, 0))
 	b.AtMost("the same, less two standard errors", stats.GeometricMean(longer, -2), 1)
+
 	return nil
 }
 
@@ -89,25 +105,30 @@ func (s *store) rest(ctx context.Context, is victim) (got rested, err error) {
 	if err != nil {
 		return got, err
 	}
+
 	backoff.Sleep(ctx, restAfter)
 	before, err := s.spent()
 	if err != nil {
 		return got, err
 	}
+
 	began := time.Now()
 	backoff.Sleep(ctx, restTime)
 	after, err := s.spent()
 	if err != nil {
 		return got, err
 	}
+
 	seconds := time.Since(began).Seconds()
-	got.switches, got.cpu = (after.switches-before.switches)/seconds, (after.cpu-before.cpu)/seconds
+	got.switches = (after.switches - before.switches) / seconds
+	got.cpu = (after.cpu - before.cpu) / seconds
 
 	backoff.Sleep(ctx, rand.N(time.Second)) // else each lease has the same age at the kill
 	began = time.Now()
 	s.Silos[i].Kill()
 	err = s.depositInAll(ctx)
 	got.outage = float64(time.Since(began))
+
 	return got, err
 }
 
@@ -119,7 +140,9 @@ func (s *store) spent() (sum rested, _ error) {
 		if !counted || !timed {
 			return sum, errors.New("the context switches of a silo cannot be read: that requires Linux")
 		}
+
 		sum.switches, sum.cpu = sum.switches+float64(switches), sum.cpu+cpu.Seconds()
 	}
+
 	return sum, nil
 }

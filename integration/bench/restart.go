@@ -30,7 +30,7 @@ const (
 	mostOfOwnStart = 1.5
 )
 
-// victim says whether a silo is the one to end.
+// victim reports whether a silo is the one to end.
 type victim func(cluster.SiloReport) bool
 
 func leadsNothing(s cluster.SiloReport) bool    { return !s.Leads && !s.LeadsLedger }
@@ -43,6 +43,7 @@ func (b *bench) restart(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
+
 	cases := []struct {
 		name    string
 		measure func() (time.Duration, error)
@@ -54,29 +55,35 @@ func (b *bench) restart(ctx context.Context) error {
 		{name: "outage of the membership's leader", measure: func() (time.Duration, error) { return c.outage(ctx, leadsMembership, true) }},
 		{name: "outage of the ledger's leader", measure: func() (time.Duration, error) { return c.outage(ctx, leadsLedger, true) }},
 	}
+
 	for range b.plan.rounds {
 		for i, k := range cases {
 			took, err := k.measure()
 			if err != nil {
 				return fmt.Errorf("%s: %w", k.name, err)
 			}
+
 			b.Say("restart: %s: %v", k.name, took.Round(time.Millisecond))
 			cases[i].took = append(k.took, float64(took))
 		}
 	}
+
 	s := &report.Section{
 		Title: "a silo that is killed and restarts at once", Columns: report.Row{"", "median", "longest"},
 		Notes: []string{"An outage lasts from SIGKILL until a block has committed at each of 64 grains. Without a restart they wait for the lease."},
 	}
+
 	b.Sections = append(b.Sections, s)
 	for _, k := range cases {
 		s.Rows = append(s.Rows, report.Row{k.name, report.Nanos(stats.Median(k.took)), report.Nanos(slices.Max(k.took))})
 	}
+
 	longest := 0.0
 	for _, k := range cases[2:] {
 		b.AtMost("restart: "+k.name+" ÷ own start", stats.Median(k.took)/stats.Median(cases[0].took), mostOfOwnStart)
 		longest = max(longest, stats.Median(k.took))
 	}
+
 	b.Figure("restart: the longest of these ÷ outage without a restart", longest/stats.Median(cases[1].took))
 	return nil
 }
@@ -85,17 +92,20 @@ func (b *bench) restart(ctx context.Context) error {
 func (s *store) choose(ctx context.Context, is victim) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, child.StartWithin)
 	defer cancel()
+
 	for backoff.Sleep(ctx, 100*time.Millisecond) {
 		r, err := cluster.Inspect(ctx, cluster.Config{Silos: s.Silos[0].Ready, Logger: rig.Quiet}, cluster.Inspection{})
 		if err != nil || len(r.Problems) > 0 || slices.ContainsFunc(r.Silos, func(one cluster.SiloReport) bool { return one.Moving > 0 || one.Slots == 0 }) {
 			continue
 		}
+
 		for i, p := range s.Silos {
 			if slices.ContainsFunc(r.Silos, func(one cluster.SiloReport) bool { return one.Addr == p.Ready && is(one) }) {
 				return i, s.depositInAll(ctx)
 			}
 		}
 	}
+
 	return 0, fmt.Errorf("the cluster has not settled: %w", ctx.Err())
 }
 
@@ -103,6 +113,7 @@ func (s *store) choose(ctx context.Context, is victim) (int, error) {
 func (s *store) depositInAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, child.StartWithin)
 	defer cancel()
+
 	var all errgroup.Group
 	for i := range restartWallets {
 		all.Go(func() error {
@@ -113,6 +124,7 @@ func (s *store) depositInAll(ctx context.Context) error {
 			}
 		})
 	}
+
 	return all.Wait()
 }
 
@@ -124,6 +136,7 @@ func (s *store) ownStart(ctx context.Context) (time.Duration, error) {
 	if err := s.Silos[i].Stop(); err != nil {
 		return 0, err
 	}
+
 	began := time.Now()
 	err = s.Restart(ctx, i)
 	return time.Since(began), err
@@ -135,6 +148,7 @@ func (s *store) outage(ctx context.Context, is victim, atOnce bool) (took time.D
 	if err != nil {
 		return 0, err
 	}
+
 	began := time.Now()
 	s.Silos[i].Kill()
 	var deposits errgroup.Group
@@ -142,9 +156,11 @@ func (s *store) outage(ctx context.Context, is victim, atOnce bool) (took time.D
 		defer func() { took = time.Since(began) }()
 		return s.depositInAll(ctx)
 	})
+
 	if !atOnce {
 		_ = deposits.Wait() // it says the same below
 	}
+
 	err = errors.Join(s.Restart(ctx, i), deposits.Wait())
 	return took, err
 }

@@ -26,9 +26,11 @@ func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 	c, err := openStore(ctx, t.TempDir())
 	require.NoError(t, err)
 	defer c.close()
+
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
 	defer log.Close()
+
 	witness, err := silo.Start(ctx, silo.Config{
 		Grains: append(shop.Grains(), Grains()...), Listen: porttest.Addr(t), Join: c.Silos[0].Ready, DataDir: t.TempDir(),
 		Logger: slog.New(slog.NewTextHandler(log, nil)),
@@ -40,8 +42,10 @@ func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 	var bought, tried atomic.Int64
 	var buying sync.WaitGroup
 	defer buying.Wait()
+
 	open, end := context.WithCancel(ctx)
 	defer end()
+
 	for i := range buyers {
 		buying.Go(func() {
 			for backoff.Sleep(open, time.Millisecond) {
@@ -52,6 +56,7 @@ func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 			}
 		})
 	}
+
 	var said []byte
 	for try := 0; try < silos || !strings.Contains(string(said), "has crashed and restarts"); try++ {
 		require.Less(t, try, 3*silos, "%s", said)
@@ -61,6 +66,7 @@ func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 		said, err = os.ReadFile(log.Name())
 		require.NoError(t, err)
 	}
+
 	end()
 	buying.Wait()
 
@@ -70,11 +76,13 @@ func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 		require.NoError(t, err)
 		paid += purse.Orders
 	}
+
 	for i := range onSale {
 		stock, err := shop.GetItem(c.client, shop.ItemID(i)).Stock(ctx)
 		require.NoError(t, err)
 		sold += stock.Sold
 	}
+
 	t.Logf("%d purchases tried, %d acknowledged, %d paid", tried.Load(), bought.Load(), paid)
 	require.Equal(t, paid, sold)
 	require.IsNonDecreasing(t, []int64{1, bought.Load(), paid, tried.Load()})

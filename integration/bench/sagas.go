@@ -56,10 +56,12 @@ type sagaBench struct {
 }
 
 func (b *sagaBench) open(ctx context.Context) (err error) {
-	if b.store, err = openErrands(ctx, b.Results, silos, rig.Role(roleErrands, "")); err != nil {
+	b.store, err = openErrands(ctx, b.Results, silos, rig.Role(roleErrands, ""))
+	if err != nil {
 		return err
 	}
 	b.Cleanup(b.store.discard)
+
 	return nil
 }
 
@@ -85,10 +87,13 @@ func openErrands(ctx context.Context, results string, n int, launch rig.Launch) 
 
 // running is the load of one saga. It checks the accounts after each turn.
 func (b *sagaBench) running(way string, clients int, d time.Duration) load {
-	saga, pays := errands.Counting, int64(0)
+	saga := errands.Counting
+	pays := int64(0)
 	if way == "paying" {
-		saga, pays = errands.Paying, sagaSteps
+		saga = errands.Paying
+		pays = sagaSteps
 	}
+
 	return load{fmt.Sprintf("silos, %s, clients: %d", way, clients), func(ctx context.Context) (trade, error) {
 		t, err := b.store.load(ctx, clients, d, func(ctx context.Context, r *rand.Rand) (int64, error) {
 			b.paid.Add(pays)
@@ -97,6 +102,7 @@ func (b *sagaBench) running(way string, clients int, d time.Duration) load {
 		if err != nil || pays == 0 {
 			return t, err
 		}
+
 		return t, b.checkAccounts(ctx)
 	}}
 }
@@ -108,9 +114,11 @@ func (b *sagaBench) run(ctx context.Context, saga txn.SagaOf[errands.Errand], r 
 	if err == nil {
 		e, err = run.Wait(ctx)
 	}
+
 	if err != nil || e.Made != sagaSteps {
 		return fmt.Errorf("a run has made %d steps: %v", e.Made, err) // not wrapped: store.load would take it for a block's error
 	}
+
 	return nil
 }
 
@@ -124,6 +132,7 @@ func (b *sagaBench) checkAccounts(ctx context.Context) error {
 	if err == nil && sum.Load() != b.paid.Load() {
 		return fmt.Errorf("the steps have paid %d, and the accounts have %d", b.paid.Load(), sum.Load())
 	}
+
 	return err
 }
 
@@ -135,10 +144,12 @@ func (b *sagaBench) inBlocks(ctx context.Context, title string, most float64, lo
 	if err != nil {
 		return err
 	}
+
 	b.Sections = append(b.Sections, section)
 	for i, l := range loads {
 		b.AtMost(l.name+": p50 ÷ a lone block's", ratio(all[i+1].samples(), all[0].samples(), p50), most)
 	}
+
 	return nil
 }
 
@@ -156,10 +167,12 @@ func (b *sagaBench) rate(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
+
 	section := &report.Section{
 		Title: "sagas of three steps beside DBOS", Columns: tradeColumns("", "sagas/s"),
 		Notes: []string{"Silos: " + blockNote, "DBOS: its clients are in its process, and share 32 connections. Read committed. One server has synced."},
 	}
+
 	b.Sections = append(b.Sections, section)
 	for _, way := range sagaWays {
 		var loads []load
@@ -167,17 +180,21 @@ func (b *sagaBench) rate(ctx context.Context) (err error) {
 			theirs := peerTurn{Way: way, Clients: clients, Items: items, Time: b.size.turn}
 			loads = append(loads, b.running(way, clients, b.size.turn), theirs.at(peer, fmt.Sprintf("%s, clients: %d", way, clients)))
 		}
+
 		all, err := b.inTurns(ctx, section, b.size.rounds, loads)
 		if err != nil {
 			return err
 		}
+
 		var best [2]trades // ours and theirs
 		for i, t := range all {
 			if best[i%2] == nil || t.perSecond() > best[i%2].perSecond() {
 				best[i%2] = t
 			}
 		}
+
 		b.AtLeast(way+": sagas/s ÷ those of DBOS", ratio(best[0].samples(), best[1].samples(), sample.perSecond), 3)
 	}
+
 	return nil
 }

@@ -31,15 +31,18 @@ func (b *sagaBench) following(ctx context.Context) error {
 func (b *sagaBench) worstPair(ctx context.Context, way errands.Way) (trade, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	pairs := make(samples, followingPairs)
 	for i := range followingPairs * followingTimes {
 		lag, err := b.follow(ctx, way, int64(i%followingPairs))
 		if err != nil {
 			return trade{}, err
 		}
+
 		s := &pairs[i%followingPairs]
 		s.calls, s.took, s.latencies = s.calls+1, s.took+lag, append(s.latencies, lag)
 	}
+
 	worst := slices.MaxFunc(pairs, func(a, b sample) int { return cmp.Compare(p50(a), p50(b)) })
 	return trade{sample: worst, commits: followingTimes, tries: followingTimes}, nil
 }
@@ -51,9 +54,11 @@ func (b *sagaBench) follow(ctx context.Context, way errands.Way, key int64) (tim
 	if err == nil {
 		err = errands.GetFlag(b.store.client, key).Raise(ctx, way)
 	}
+
 	committed := time.Now()
 	for seen := before; seen == before && err == nil; {
 		seen, err = lookout.Seen(ctx, way)
 	}
+
 	return time.Since(committed), err
 }

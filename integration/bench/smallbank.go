@@ -35,11 +35,13 @@ var transferForms = []struct {
 type zipf []float64
 
 func newZipf(n int, exponent float64) zipf {
-	z, sum := make(zipf, n), 0.0
+	z := make(zipf, n)
+	sum := 0.0
 	for i := range z {
 		sum += math.Pow(float64(i+1), -exponent)
 		z[i] = sum
 	}
+
 	return z
 }
 
@@ -50,6 +52,7 @@ func (z zipf) draw(r *rand.Rand, n int) (ids []shop.AccountID) {
 			ids = append(ids, shop.AccountID(i))
 		}
 	}
+
 	return ids
 }
 
@@ -58,13 +61,16 @@ func (b *bench) smallBank(ctx context.Context, s *store, p txnPlan) error {
 	if err != nil {
 		return err
 	}
+
 	var loads []load
 	for _, form := range transferForms {
 		for _, skew := range skews {
-			z, name := newZipf(p.accounts, skew), fmt.Sprint("Zipf ", skew)
+			z := newZipf(p.accounts, skew)
+			name := fmt.Sprint("Zipf ", skew)
 			if skew == 0 {
 				name = "uniform"
 			}
+
 			loads = append(loads, load{name + ", " + form.name, func(ctx context.Context) (trade, error) {
 				t, err := s.load(ctx, bankClients, p.turn, func(ctx context.Context, r *rand.Rand) (int64, error) {
 					ids := z.draw(r, transferSize)
@@ -73,19 +79,23 @@ func (b *bench) smallBank(ctx context.Context, s *store, p txnPlan) error {
 				if err != nil {
 					return t, err
 				}
+
 				return t, s.checkAccounts(ctx, p.accounts)
 			}})
 		}
 	}
+
 	section := &report.Section{
 		Title:   fmt.Sprintf("SmallBank: %d clients transfer money between %d of %d accounts", bankClients, transferSize, p.accounts),
 		Columns: tradeColumns("", "transfers/s"),
 		Notes:   []string{blockNote, "The sum of all accounts is checked after each turn."},
 	}
+
 	all, err := b.inTurns(ctx, section, p.rounds, loads)
 	if err != nil {
 		return err
 	}
+
 	b.Sections = append(b.Sections, section)
 	plain, planned := all[:len(skews)], all[len(skews):]
 	of := func(skewed []trades, uniform trades) float64 {
@@ -94,6 +104,7 @@ func (b *bench) smallBank(ctx context.Context, s *store, p txnPlan) error {
 	b.AtLeast("SmallBank, Zipf 1.5 with a plan ÷ the faster uniform", min(of(planned, plain[0]), of(planned, planned[0])), 0.5)
 	b.Figure("SmallBank, Zipf 1.5 ÷ uniform, both with a plan", of(planned, planned[0]))
 	b.Figure("SmallBank, Zipf 1.5 ÷ uniform, both without", of(plain, plain[0]))
+
 	return nil
 }
 
@@ -108,5 +119,6 @@ func (s *store) checkAccounts(ctx context.Context, accounts int) error {
 	if want := int64(accounts) * deposit; err == nil && sum.Load() != want {
 		return &notConserved{fmt.Sprintf("the accounts have %d, and %d was put in", sum.Load(), want)}
 	}
+
 	return err
 }

@@ -35,6 +35,7 @@ func newCertificates(dir string) (certificates, error) {
 	if _, _, err := authority.Issue(clientCert); err != nil {
 		return "", err
 	}
+
 	return certificates(dir), os.Rename(authority.File, filepath.Join(dir, "authority.pem"))
 }
 
@@ -54,14 +55,17 @@ func (c certificates) config(name string) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ca, err := os.ReadFile(files.CA)
 	if err != nil {
 		return nil, err
 	}
+
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(ca) {
 		return nil, fmt.Errorf("no certificate in %s", files.CA)
 	}
+
 	return &tls.Config{
 		Certificates: []tls.Certificate{cert}, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
 		ServerName: actor.DefaultSiloName, MinVersion: tls.VersionTLS13,

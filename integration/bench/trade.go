@@ -62,10 +62,13 @@ func (all trades) row(name string) report.Row {
 	for _, t := range all {
 		refused += t.refused
 	}
-	used, s := report.None, all.samples()
+
+	used := report.None
+	s := all.samples()
 	if cost := all.median(trade.cost); cost > 0 {
 		used = report.Nanos(cost)
 	}
+
 	return report.Row{
 		name, report.Number(all.perSecond()), report.Percent(s.spread(sample.perSecond)),
 		report.Nanos(s.median(p50)), report.Nanos(s.median(p99)), report.Nanos(s.median(p999)),
@@ -80,11 +83,13 @@ type block func(ctx context.Context, r *rand.Rand) (tries int64, err error)
 func (s *store) load(ctx context.Context, clients int, d time.Duration, do block) (t trade, err error) {
 	ctx, cancel := context.WithTimeout(ctx, d+child.StartWithin)
 	defer cancel()
+
 	var tries, refused, committed atomic.Int64
 	random := make([]*rand.Rand, clients)
 	for i := range random {
 		random[i] = rand.New(rand.NewPCG(uint64(i), uint64(clients)))
 	}
+
 	one := func(ctx context.Context, client int) error {
 		n, err := do(ctx, random[client])
 		if err == nil {
@@ -92,14 +97,17 @@ func (s *store) load(ctx context.Context, clients int, d time.Duration, do block
 			committed.Add(1)
 			return nil
 		}
+
 		if errors.Is(err, txn.ErrAborted) || errors.Is(err, grains.ErrNotExecuted) {
 			refused.Add(1)
 			return nil
 		}
+
 		id, ok := txn.IDOf(err)
 		if !ok {
 			return err
 		}
+
 		result, asked := txn.Outcome(ctx, s.client, id)
 		switch {
 		case asked != nil:
@@ -112,28 +120,40 @@ func (s *store) load(ctx context.Context, clients int, d time.Duration, do block
 		default:
 			return fmt.Errorf("%w; asked, the answer is %v", err, result)
 		}
+
 		return nil
 	}
+
 	r := rival{name: "block", calls: func(ctx context.Context, client, n int) error {
 		for range n {
 			if err := one(ctx, client); err != nil {
 				return err
 			}
 		}
+
 		return nil
 	}}
+
 	before, known := s.CPU()
 	t.sample, err = r.turn(ctx, clients, 1, d)
 	after, still := s.CPU()
+
 	if err != nil {
 		return t, err
 	}
-	t.commits, t.tries, t.refused = committed.Load(), tries.Load(), refused.Load()
+
+	t.commits = committed.Load()
+	t.tries = tries.Load()
+	t.refused = refused.Load()
+
 	if known && still {
 		t.cpu = after - before
 	}
-	if t.calls = int(t.commits) - clients; t.calls <= 0 {
+
+	t.calls = int(t.commits) - clients
+	if t.calls <= 0 {
 		return t, fmt.Errorf("%d of %d blocks were refused", t.refused, t.refused+t.commits)
 	}
+
 	return t, nil
 }

@@ -53,7 +53,7 @@ func (m mechanism) bar() float64 {
 	return leastGain
 }
 
-// settled says whether further pairs would hardly change the verdict on the mechanism.
+// settled reports whether further pairs would hardly change the verdict on the mechanism.
 func (t *trial) settled(all []*trial) bool {
 	if len(t.ratios) == 0 || t.of.apart && len(t.ratios) < 2*pairsAPass { // clusters differ by chance
 		return false
@@ -83,17 +83,21 @@ func (b *bench) tunings(ctx context.Context) error {
 			}
 		}
 	}
+
 	err := tuning.Set("off") // fails in a build without the tag
 	if err == nil && slices.Contains(b.Only, release) {
 		err = b.buildRelease(ctx)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	end := time.Now().Add(tuningsTime)
 	for range report.Plan(b.Run, mostPasses, 1) {
 		b.Failures = append(b.Failures, b.pass(ctx, all, report.Plan(b.Run, pairsAPass, 2), end)...)
 	}
+
 	b.sumTrials(all)
 	return nil
 }
@@ -106,13 +110,16 @@ func (b *bench) pass(ctx context.Context, all []*trial, pairs int, end time.Time
 		if t.settled(all) || time.Now().After(end) || ctx.Err() != nil {
 			continue
 		}
+
 		var err error
 		if on == nil || t.of.apart || t.work.ledgers != last.work.ledgers || t.of.placed != last.of.placed {
 			on.discard()
 			on, err = b.openSide(ctx, t, "")
 		}
+
 		off := on
-		if last = t; err == nil && t.of.apart {
+		last = t
+		if err == nil && t.of.apart {
 			off, err = b.openSide(ctx, t, t.of.name+"=0")
 		}
 		if err == nil {
@@ -124,8 +131,10 @@ func (b *bench) pass(ctx context.Context, all []*trial, pairs int, end time.Time
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s, %s: %w", t.of.name, t.work.name, err))
 		}
+
 		b.Say("%s, %s: %.3f (%.3f to %.3f) after %d pairs", t.of.name, t.work.name, t.gain(0), t.gain(-2), t.gain(2), len(t.ratios))
 	}
+
 	on.discard()
 	return failures
 }
@@ -134,32 +143,41 @@ func (b *bench) pass(ctx context.Context, all []*trial, pairs int, end time.Time
 func (t *trial) measure(ctx context.Context, sides [2]*store, pairs int) error {
 	var rates [2]float64
 	turn := func(side int) error {
-		s, choice := sides[side], ""
+		s := sides[side]
+		choice := ""
 		if side == 1 && !t.of.apart {
 			choice = t.of.name + "=0"
 		}
+
 		err := tuning.Set(choice)
 		if err == nil && !t.of.apart {
 			err = s.tune(ctx, choice)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		did, err := s.load(ctx, t.work.clients, cmp.Or(t.of.turn, usualTurn), func(ctx context.Context, r *rand.Rand) (int64, error) {
 			return 1, t.work.do(ctx, s, r)
 		})
 		rates[side] = did.perSecond()
+
 		return err
 	}
+
 	err := turn(0)
 	if err == nil && t.of.apart {
 		err = turn(1)
 	}
+
 	for i := 0; i < pairs && err == nil; i++ {
-		if err = errors.Join(turn(i%2), turn(1-i%2)); err == nil {
+		err = errors.Join(turn(i%2), turn(1-i%2))
+		if err == nil {
 			t.ratios, t.on = append(t.ratios, rates[0]/rates[1]), append(t.on, rates[0])
 		}
 	}
+
 	return err
 }
 
@@ -171,6 +189,7 @@ func (b *bench) openSide(ctx context.Context, t *trial, choice string) (*store, 
 	} else if t.of.placed {
 		launch = tunedSilo(rolePlaced, t.work.ledgers, choice)
 	}
+
 	return openStoreOf(ctx, b.Results, silos, launch)
 }
 
@@ -186,11 +205,13 @@ func (b *bench) buildRelease(ctx context.Context) error {
 	if _, err := os.Stat(b.releaseProgram()); err == nil {
 		return nil
 	}
+
 	b.Say("building %s", baseRelease)
 	source, err := releases.Source(ctx, baseRelease)
 	if err != nil {
 		return err
 	}
+
 	return child.Build(ctx, source, "./integration/bench", b.releaseProgram())
 }
 
@@ -201,6 +222,7 @@ func (b *bench) sumTrials(all []*trial) {
 		Columns: report.Row{"tuning", "load", "clients", "a second", "pairs", "gain", "± 2 standard errors", ""},
 		Notes:   []string{blockNote, "The row " + release + " has the silos of " + baseRelease + " as its other side. The clients are of this build."},
 	}
+
 	b.Sections = append(b.Sections, s)
 	best := 0.0
 	for i, t := range all {
@@ -209,12 +231,15 @@ func (b *bench) sumTrials(all []*trial) {
 			if t.gain(-2) < t.of.bar() && t.of.bar() < t.gain(2) {
 				verdict = "undecided"
 			}
+
 			s.Rows = append(s.Rows, report.Row{
 				t.of.name, t.work.name, t.work.clients, report.Number(stats.Median(t.on)), len(t.ratios),
 				report.Number(t.gain(0)), fmt.Sprintf("%.2f to %.2f", t.gain(-2), t.gain(2)), verdict,
 			})
+
 			best = max(best, t.gain(0))
 		}
+
 		if i+1 == len(all) || all[i+1].of.name != t.of.name {
 			b.AtLeast(t.of.name+": gain on its best load", best, t.of.bar())
 			best = 0

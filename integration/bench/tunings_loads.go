@@ -41,6 +41,7 @@ func mechanisms() []mechanism {
 		calls      = work{"calls", manyClients, 0, touch}
 		loneCaller = work{"calls", 1, 0, touch}
 	)
+
 	return []mechanism{
 		{name: release, loads: []work{purchases}, turn: time.Second / 2, apart: true},
 		{name: "UnloggedBytes", loads: []work{purchases}, turn: time.Second},
@@ -59,7 +60,10 @@ func mechanisms() []mechanism {
 		{name: "GatherTime", loads: []work{purchases, hot}},
 		{name: "BatchSaves", loads: []work{saves}},
 		{name: "SendAhead", loads: []work{lone}},
-		{name: "TellCommits", loads: []work{{"a purchase, until a silo shows its order", 1, 0, buyAndSee}, lone, {"purchases", peerClients, 0, buy(items)}, purchases}},
+		{
+			name:  "TellCommits",
+			loads: []work{{"a purchase, until a silo shows its order", 1, 0, buyAndSee}, lone, {"purchases", peerClients, 0, buy(items)}, purchases},
+		},
 		{name: "QuestionTime", loads: []work{loneReader}},
 		{name: "KeepWorkers", loads: []work{calls}},
 		{name: "UntoldBytes", loads: []work{loneCaller, lone}},
@@ -96,9 +100,11 @@ func buyAndSee(ctx context.Context, s *store, r *rand.Rand) error {
 	if err == nil {
 		_, err = shop.GetWallet(s.client, id).Buy(ctx, shop.ItemID(r.IntN(items)))
 	}
+
 	for n := before; n == before && err == nil; {
 		n, err = orders.Len(ctx)
 	}
+
 	return err
 }
 
@@ -107,12 +113,14 @@ func buyOrAudit(ctx context.Context, s *store, r *rand.Rand) error {
 	if r.IntN(10) > 0 {
 		return buy(among)(ctx, s, r)
 	}
+
 	_, err := txn.ReadAtomic(ctx, s.client, func(ctx context.Context) (last shop.Stock, err error) {
 		for i := 0; i < among && err == nil; i++ {
 			last, err = shop.GetItem(s.client, shop.ItemID(i)).Stock(ctx)
 		}
 		return last, err
 	})
+
 	return err
 }
 

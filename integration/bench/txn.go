@@ -35,7 +35,8 @@ var txnBenchmark = report.Benchmark{
 	Name: "bench txn", Results: "txn.json",
 	About: "Measures purchases, reads and SmallBank on three silo processes, against their bars; three minutes.",
 	Parts: func(r *report.Run) []report.Part {
-		b, p := newBench(r), report.Plan(r, fullTxn, shortTxn)
+		b := newBench(r)
+		p := report.Plan(r, fullTxn, shortTxn)
 		return []report.Part{
 			b.onStore("purchases", b.purchaseBars, p),
 			b.onStore("SmallBank", b.smallBank, p),
@@ -71,12 +72,15 @@ func (b *bench) inTurns(ctx context.Context, s *report.Section, rounds int, load
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", l.name, err)
 			}
+
 			all[i] = append(all[i], t)
 		}
 	}
+
 	for i, l := range loads {
 		s.Rows = append(s.Rows, all[i].row(l.name))
 	}
+
 	return all, nil
 }
 
@@ -92,10 +96,12 @@ func (b *bench) purchaseBars(ctx context.Context, s *store, p txnPlan) error {
 		Columns: tradeColumns("", "blocks/s"),
 		Notes:   []string{blockNote, "Money, stock and orders are compared after each turn."},
 	}
+
 	reading := func(ctx context.Context, r *rand.Rand) (int64, error) {
 		_, err := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Purse(ctx)
 		return 1, err
 	}
+
 	saving := func(ctx context.Context, r *rand.Rand) (int64, error) {
 		return 1, shop.GetSheet(s.client, r.Int64N(wallets)).Save(ctx, 1)
 	}
@@ -115,7 +121,9 @@ func (b *bench) purchaseBars(ctx context.Context, s *store, p txnPlan) error {
 	if err != nil {
 		return err
 	}
+
 	b.Sections = append(b.Sections, section)
+
 	// A bare save is one call that stores one value as durably. A purchase stores three. On one item it may be half as fast.
 	loneSave, saves := all[5].samples(), all[6].samples()
 	b.AtLeast(fmt.Sprintf("purchases over %d items ÷ bare saves", items), ratio(all[1].samples(), saves, sample.perSecond), 0.33)
@@ -123,5 +131,6 @@ func (b *bench) purchaseBars(ctx context.Context, s *store, p txnPlan) error {
 	b.AtMost("p50 at one client: a purchase ÷ a bare save", ratio(all[0].samples(), loneSave, p50), 3)
 	b.Figure("silos' CPU a purchase, ms", all[1].median(trade.cost)/1e6)
 	b.Figure("blocks that only read, a second", all[4].perSecond())
+
 	return nil
 }

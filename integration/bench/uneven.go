@@ -25,6 +25,7 @@ func (b *bench) unevenSimulated(ctx context.Context) error {
 	if b.Short {
 		seeds = 1
 	}
+
 	method := fmt.Sprintf("%d rounds of %d calls, with lost and doubled messages.", uneven.Rounds, uneven.RoundCalls)
 	return b.unevenLoads("simulated", method, uneven.Loads, seeds, func(l uneven.Load, seed uint64) (uneven.Result, error) {
 		return uneven.Simulate(l, seed), ctx.Err()
@@ -33,10 +34,13 @@ func (b *bench) unevenSimulated(ctx context.Context) error {
 
 // uneven runs each load on real silos, with the same bars. Then it measures what it costs a silo to count calls by slot.
 func (b *bench) uneven(ctx context.Context) error {
-	calls, loads := 800_000, uneven.Loads
+	calls := 800_000
+	loads := uneven.Loads
 	if b.Short {
-		calls, loads = 300_000, loads[1:2]
+		calls = 300_000
+		loads = loads[1:2]
 	}
+
 	method := fmt.Sprintf("One process, a network in memory, BalanceEvery %v. %d calls, of which the last fifth is counted.", uneven.Every, calls)
 	err := b.unevenLoads("real", method, loads, 1, func(l uneven.Load, _ uint64) (uneven.Result, error) { return uneven.Run(ctx, l, calls) })
 	return errors.Join(err, b.counting(ctx))
@@ -48,6 +52,7 @@ func (b *bench) unevenLoads(how, method string, loads []uneven.Load, runs int, r
 		Columns: report.Row{"", "runs", "before, median", "before, worst", "after, median", "after, worst", "most slots moved"},
 		Notes:   []string{method, "Before is the placement without BalanceEvery. The goal is 1.05."},
 	}
+
 	b.Sections = append(b.Sections, s)
 	for _, l := range loads {
 		title := fmt.Sprintf("uneven, %s, %s", how, l.Name)
@@ -59,13 +64,18 @@ func (b *bench) unevenLoads(how, method string, loads []uneven.Load, runs int, r
 			if err != nil {
 				return fmt.Errorf("%s: %w", l.Name, err)
 			}
-			before, after = append(before, one.Before), append(after, one.After)
-			moved, hotMoved = max(moved, one.Moved), max(hotMoved, one.HotMoved)
+
+			before = append(before, one.Before)
+			after = append(after, one.After)
+			moved = max(moved, one.Moved)
+			hotMoved = max(hotMoved, one.HotMoved)
 		}
+
 		s.Rows = append(s.Rows, report.Row{
 			l.Name, runs, report.Number(stats.Median(before)), report.Number(slices.Max(before)),
 			report.Number(stats.Median(after)), report.Number(slices.Max(after)), moved,
 		})
+
 		b.AtMost(title+": busiest / best possible", slices.Max(after), 1.2)
 		if l.Still {
 			b.AtMost(title+": slots moved", float64(moved), 0)
@@ -74,6 +84,7 @@ func (b *bench) unevenLoads(how, method string, loads []uneven.Load, runs int, r
 			b.AtMost(title+": moves of the hottest grain", float64(hotMoved), 0)
 		}
 	}
+
 	return nil
 }
 
@@ -81,11 +92,13 @@ func (b *bench) unevenLoads(how, method string, loads []uneven.Load, runs int, r
 func (b *bench) counting(ctx context.Context) (err error) {
 	var rivals []*rival
 	defer func() { err = errors.Join(err, stopAll(rivals)) }()
+
 	for _, every := range []time.Duration{0, uneven.Every} {
 		s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: rig.Quiet, BalanceEvery: every})
 		if err != nil {
 			return err
 		}
+
 		rivals = append(rivals, &rival{
 			name: fmt.Sprint("BalanceEvery ", every),
 			calls: func(ctx context.Context, caller, n int) error {
@@ -94,6 +107,7 @@ func (b *bench) counting(ctx context.Context) (err error) {
 			stop: func() error { return s.Stop(context.WithoutCancel(ctx)) },
 		})
 	}
+
 	for _, callers := range localCallers {
 		all, err := b.rounds(ctx, "counting", rivals, 3*b.plan.localRounds, callers, localBatch, b.plan.local/2)
 		if err != nil {
@@ -101,5 +115,6 @@ func (b *bench) counting(ctx context.Context) (err error) {
 		}
 		b.AtMost(fmt.Sprintf("local call with BalanceEvery, callers %d: time / that without", callers), ratio(all[1], all[0], callTime), 1.05)
 	}
+
 	return nil
 }

@@ -59,6 +59,7 @@ func serveZoned(ctx context.Context, p *child.Parent) error {
 	if _, err := p.Hear(ctx); err != nil {
 		return err
 	}
+
 	c := silo.Config{Grains: shop.WithLedger(), Zone: p.Args[3], LeaderZone: homeRegion, DistantZones: true, Logger: p.Logger(slog.LevelError)}
 	return rig.Serve(ctx, p, c, func(_ context.Context, s *silo.Silo) error {
 		p.Tell(s.Addr())
@@ -68,9 +69,11 @@ func serveZoned(ctx context.Context, p *child.Parent) error {
 
 func (z *zones) open(ctx context.Context) (err error) {
 	z.Say("six silos start in three regions")
-	if z.distant, z.trip, err = z.openRegions(ctx, regionTrip); err != nil {
+	z.distant, z.trip, err = z.openRegions(ctx, regionTrip)
+	if err != nil {
 		return err
 	}
+
 	return z.distant.awaitHome(ctx)
 }
 
@@ -78,11 +81,13 @@ func (z *zones) open(ctx context.Context) (err error) {
 func (s *store) awaitHome(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for backoff.Sleep(ctx, 250*time.Millisecond) {
 		r, err := s.client.Inspect(ctx, cluster.Inspection{})
 		if err != nil {
 			return err
 		}
+
 		unsettled := func(m cluster.SiloReport) bool {
 			return m.Moving > 0 || m.Zone != homeRegion && (m.Leads || m.LeadsLedger)
 		}
@@ -90,6 +95,7 @@ func (s *store) awaitHome(ctx context.Context) error {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("the leaders have not come to region %s: %w", homeRegion, context.Cause(ctx))
 }
 
@@ -104,9 +110,11 @@ func (z *zones) lonePurchase(ctx context.Context) error {
 		return err
 	}
 	defer near.Kill() // it would take processors from the next part
+
 	if err := near.awaitHome(ctx); err != nil {
 		return err
 	}
+
 	buying := func(name string, s *store) load {
 		return load{name, func(ctx context.Context) (trade, error) {
 			t, err := s.load(ctx, 1, z.turn, s.buyAny)
@@ -114,14 +122,17 @@ func (z *zones) lonePurchase(ctx context.Context) error {
 			return t, err
 		}}
 	}
+
 	section := &report.Section{
 		Title:   "purchases of one client in the leaders' region, with two silos in each of three regions",
 		Columns: tradeColumns("round trip", "purchases/s"),
 	}
+
 	all, err := z.inTurns(ctx, section, 3, []load{buying("none", near), buying(regionTrip.String(), z.distant)})
 	if err != nil {
 		return err
 	}
+
 	for _, s := range []*store{near, z.distant} {
 		books, err := s.books(ctx)
 		if err != nil {
@@ -131,14 +142,17 @@ func (z *zones) lonePurchase(ctx context.Context) error {
 			return err
 		}
 	}
+
 	section.Notes = []string{fmt.Sprintf("The grains are with their ledger. Both clusters use relays, whose round trip was really %v.", z.trip())}
 	z.Sections = append(z.Sections, section)
 	added := func(figure func(sample) float64) float64 {
 		return (all[1].samples().median(figure) - all[0].samples().median(figure)) / float64(regionTrip)
 	}
+
 	if all[1].samples().median(p50) < float64(regionTrip) {
 		return errors.New("a purchase took less than a round trip: the delay has no effect")
 	}
+
 	z.AtMost("a lone purchase, round trips more than without delay: mean", added(func(s sample) float64 { return 1e9 / s.perSecond() }), 1.3)
 	z.AtMost("the same, p50", added(p50), 1.3)
 	return nil
@@ -155,27 +169,33 @@ func (z *zones) loss(ctx context.Context) error {
 		s.Silos[:2].Kill()
 		lost.Store(new(time.Now()))
 	}).Stop()
+
 	t, err := s.load(ctx, clients, during, func(ctx context.Context, r *rand.Rand) (int64, error) {
 		since := lost.Load()
 		tries, err := s.buyAny(ctx, r)
 		if err == nil && since != nil {
 			outage.CompareAndSwap(0, int64(time.Since(*since)))
 		}
+
 		return tries, err
 	})
 	if err != nil {
 		return err
 	}
+
 	s.bought += t.commits
 	books, err := s.books(ctx)
 	if err != nil {
 		return err
 	}
+
 	took := time.Duration(outage.Load())
 	z.Require("after the loss of that region, blocks commit again: s", took.Seconds(), "at all", took > 0)
-	if err = books.check(); err != nil {
+	err = books.check()
+	if err != nil {
 		z.Say("%v", err)
 	}
+
 	z.Require("acknowledged purchases, of which none is lost", float64(s.bought), "all kept", err == nil)
 	return nil
 }

@@ -20,7 +20,8 @@ const module = "github.com/martinelli-go/martinelli/"
 var promised = map[string][]string{
 	".": {
 		"crdt", "crdt/crdttest", "crdt/flow", "txn",
-		"grains", "grains/variable", "grains/dataflow", "grains/query", "grains/rules", "grains/presence", "grains/graintest", "grains/telemetry", "grains/files",
+		"grains", "grains/variable", "grains/dataflow", "grains/query", "grains/rules",
+		"grains/presence", "grains/graintest", "grains/telemetry", "grains/files",
 		"grains/state", "grains/state/local", "grains/state/natskv", "grains/statetest",
 		"grains/stream", "grains/stream/natsserver", "grains/stream/natsstream", "grains/grpcgrain",
 		"cluster", "cluster/silo", "cluster/discovery", "cluster/edge", "cluster/edge/store",
@@ -49,14 +50,17 @@ func API(dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for root, folders := range byModule {
 		if err := l.packages(filepath.Join(dir, root), folders); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := l.source(dir); err != nil {
 		return nil, err
 	}
+
 	return slices.Sorted(maps.Keys(l.lines)), nil
 }
 
@@ -66,17 +70,21 @@ func (l *lister) packages(dir string, folders []string) error {
 	for _, path := range folders {
 		patterns = append(patterns, module+path)
 	}
+
 	// With NeedDeps the types come from the source, and nothing is compiled.
 	const mode = packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedTypes | packages.NeedTypesSizes
+
 	// Applications are built without the tags that GOFLAGS may have here.
 	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode, BuildFlags: []string{"-tags="}}, patterns...)
 	if err != nil {
 		return err
 	}
+
 	for _, p := range loaded {
 		if len(p.Errors) > 0 {
 			return fmt.Errorf("load %s: %w", p.PkgPath, p.Errors[0])
 		}
+
 		scope := p.Types.Scope()
 		for _, name := range scope.Names() {
 			if o := scope.Lookup(name); o.Exported() {
@@ -84,6 +92,7 @@ func (l *lister) packages(dir string, folders []string) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -102,11 +111,13 @@ func (l *lister) text(t types.Type) string {
 	if a, ok := t.(*types.Alias); ok && a.Obj().Pkg() != nil && !a.Obj().Exported() { // nobody can write its name
 		t = types.Unalias(t)
 	}
+
 	l.follow(t, 0)
 	text := types.TypeString(unnamed(t), short)
 	if s, ok := t.(*types.Signature); ok && s.TypeParams().Len() > 0 {
 		return l.params(s.TypeParams()) + " " + text
 	}
+
 	return text
 }
 
@@ -114,10 +125,12 @@ func (l *lister) params(of *types.TypeParamList) string {
 	if of.Len() == 0 {
 		return ""
 	}
+
 	var all []string
 	for p := range of.TypeParams() {
 		all = append(all, p.Obj().Name()+" "+l.text(p.Constraint()))
 	}
+
 	return "[" + strings.Join(all, ", ") + "]"
 }
 
@@ -126,6 +139,7 @@ func (l *lister) object(o types.Object) {
 	if l.seen[o] || o.Pkg() == nil || !strings.HasPrefix(o.Pkg().Path()+"/", module) {
 		return
 	}
+
 	l.seen[o] = true
 	name := short(o.Pkg()) + "." + o.Name()
 	switch o := o.(type) {
@@ -145,14 +159,17 @@ func (l *lister) typeName(name string, o *types.TypeName) {
 		l.say("type %s = %s", name, l.text(types.Unalias(o.Type())))
 		return
 	}
+
 	named, ok := o.Type().(*types.Named)
 	if !ok {
 		return
 	}
+
 	what := name + l.params(named.TypeParams())
 	if isComparable(named) {
 		l.say("comparable %s", name)
 	}
+
 	switch u := named.Underlying().(type) {
 	case *types.Struct:
 		l.say("type %s struct", what)
@@ -163,9 +180,11 @@ func (l *lister) typeName(name string, o *types.TypeName) {
 	default:
 		l.say("type %s %s", what, l.text(u))
 	}
+
 	if _, pointer := named.Underlying().(*types.Pointer); pointer {
 		return
 	}
+
 	for receiver, of := range map[string]types.Type{name: named, "*" + name: types.NewPointer(named)} {
 		for method := range types.NewMethodSet(of).Methods() {
 			if method.Obj().Exported() {
@@ -175,16 +194,18 @@ func (l *lister) typeName(name string, o *types.TypeName) {
 	}
 }
 
-// isComparable says whether a type is a struct or an array that == takes. A generic one is tried with comparable arguments.
+// isComparable reports whether a type is a struct or an array that == takes. A generic one is tried with comparable arguments.
 func isComparable(named *types.Named) bool {
 	switch named.Underlying().(type) {
 	case *types.Struct, *types.Array:
 	default:
 		return false
 	}
+
 	if named.TypeParams().Len() == 0 {
 		return types.Comparable(named)
 	}
+
 	instance, err := types.Instantiate(nil, named, slices.Repeat([]types.Type{types.Typ[types.Int]}, named.TypeParams().Len()), false)
 	return err == nil && types.Comparable(instance)
 }
@@ -210,11 +231,13 @@ func (l *lister) interfaceType(name, what string, u *types.Interface) {
 		}
 		all = append(all, m.Name()+" "+l.text(m.Type()))
 	}
+
 	slices.Sort(all)
 	if !sealed {
 		l.say("type %s interface { %s }", what, cmp.Or(strings.Join(all, "; "), l.text(u)))
 		return
 	}
+
 	l.say("type %s sealed interface", what)
 	for _, m := range all {
 		l.say("method (%s) %s", name, m)
@@ -226,11 +249,13 @@ func (l *lister) follow(t types.Type, depth int) {
 	if depth > 16 {
 		return
 	}
+
 	each := func(all ...types.Type) {
 		for _, t := range all {
 			l.follow(t, depth+1)
 		}
 	}
+
 	switch t := t.(type) {
 	case *types.Alias:
 		each(types.Unalias(t))
@@ -239,6 +264,7 @@ func (l *lister) follow(t types.Type, depth int) {
 		if t.Obj().Exported() {
 			l.object(t.Origin().Obj())
 		}
+
 		for i := range t.TypeArgs().Len() {
 			each(t.TypeArgs().At(i))
 		}
@@ -264,6 +290,7 @@ func (l *lister) follow(t types.Type, depth int) {
 		for v := range t.Params().Variables() {
 			each(v.Type())
 		}
+
 		for v := range t.Results().Variables() {
 			each(v.Type())
 		}
@@ -281,11 +308,13 @@ func unnamed(t types.Type) types.Type {
 			}
 			return types.NewTuple(all...)
 		}
+
 		return types.NewSignatureType(nil, nil, nil, tuple(t.Params()), tuple(t.Results()), t.Variadic())
 	case *types.Pointer:
 		return types.NewPointer(unnamed(t.Elem()))
 	case *types.Slice:
 		return types.NewSlice(unnamed(t.Elem()))
 	}
+
 	return t
 }

@@ -83,9 +83,11 @@ func TestStoredDirectoriesOpen(t *testing.T) {
 // unpack unpacks an archive; what is zero is left out of the files, as it was.
 func unpack(t *testing.T, archive, dir string) {
 	t.Helper()
+
 	f, err := os.Open(archive)
 	require.NoError(t, err)
 	defer f.Close()
+
 	packed, err := gzip.NewReader(f)
 	require.NoError(t, err)
 	zeros, block := make([]byte, 64<<10), make([]byte, 64<<10)
@@ -94,26 +96,32 @@ func unpack(t *testing.T, archive, dir string) {
 		if errors.Is(err, io.EOF) {
 			return
 		}
+
 		require.NoError(t, err)
 		path := filepath.Join(dir, h.Name)
 		if h.FileInfo().IsDir() {
 			require.NoError(t, os.MkdirAll(path, 0o755))
 			continue
 		}
+
 		to, err := os.Create(path)
 		require.NoError(t, err)
 		require.NoError(t, to.Truncate(h.Size))
+
 		for at := int64(0); ; {
 			n, err := io.ReadFull(r, block)
 			if n > 0 && !bytes.Equal(block[:n], zeros[:n]) {
 				_, err := to.WriteAt(block[:n], at)
 				require.NoError(t, err)
 			}
-			if at += int64(n); err != nil {
+
+			at += int64(n)
+			if err != nil {
 				require.True(t, errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF), err)
 				break
 			}
 		}
+
 		require.NoError(t, to.Close())
 	}
 }
@@ -125,11 +133,14 @@ var broken = []string{"comparable crdt.Findings"}
 // gets a folder, see the package comment.
 func TestNothingOfTheAPIIsGone(t *testing.T) {
 	t.Parallel()
+
 	lists, err := filepath.Glob("testdata/format*/api.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, lists)
+
 	now, err := API("../..")
 	require.NoError(t, err)
+
 	for _, list := range lists {
 		b, err := os.ReadFile(list)
 		require.NoError(t, err)
@@ -138,11 +149,12 @@ func TestNothingOfTheAPIIsGone(t *testing.T) {
 			_, found := slices.BinarySearch(now, line)
 			return found || slices.Contains(broken, line) || isWidened(line, now)
 		})
-		require.Empty(t, gone, "these lines of %s are no longer true: programs that were written against that release do not compile any more, or not as they did. Offer what they need beside what is new", list)
+		require.Empty(t, gone, "these lines of %s are no longer true: "+
+			"programs that were written against that release do not compile any more, or not as they did. Offer what they need beside what is new", list)
 	}
 }
 
-// isWidened says whether a line is there with any in place of some comparable. All type arguments of before still fit.
+// isWidened reports whether a line is there with any in place of some comparable. All type arguments of before still fit.
 func isWidened(line string, now []string) bool {
 	wider := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(line), " comparable", " (comparable|any)") + "$")
 	return slices.ContainsFunc(now, wider.MatchString)
@@ -157,17 +169,20 @@ func TestOnlyAWiderConstraintKeepsThePromise(t *testing.T) {
 
 func TestTheAPIListSaysWhatIsComparable(t *testing.T) {
 	t.Parallel()
+
 	const source = `package p
 		type Plain struct{ A int; b *func() }
 		type Hidden struct{ A int; b func() }
 		type Nested [2]Hidden
 		type Handle[T any] struct{ v T }
 		type Coded[T any] struct{ decode func([]byte) T }`
+
 	files := token.NewFileSet()
 	f, err := parser.ParseFile(files, "p.go", source, 0)
 	require.NoError(t, err)
 	p, err := new(types.Config).Check(module+"p", files, []*ast.File{f}, nil)
 	require.NoError(t, err)
+
 	l := lister{seen: map[types.Object]bool{}, lines: map[string]bool{}}
 	for name, want := range map[string]bool{"Plain": true, "Hidden": false, "Nested": false, "Handle": true, "Coded": false} {
 		l.object(p.Scope().Lookup(name))
@@ -184,11 +199,14 @@ func TestMake(t *testing.T) {
 	if *makeFormat == "" {
 		t.Skip("nothing is to be made: see the package comment")
 	}
-	ctx, dir := t.Context(), t.TempDir()
+
+	ctx := t.Context()
+	dir := t.TempDir()
 	root, err := releases.Root()
 	require.NoError(t, err)
 	program := "integration/compat/testdata/format" + *makeFormat
 	require.NoError(t, releases.Checkout(ctx, *makeCommit, program, dir))
+
 	lines, err := API(dir)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(root, program, "api.txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
@@ -198,20 +216,24 @@ func TestMake(t *testing.T) {
 		t.Log(archive, "is there and stays, with the code that wrote it: remove it to have both made")
 		return
 	}
+
 	_, err = child.Run(ctx, dir, "go", "tool", "grainc", "./"+program+"/theatre")
 	require.NoError(t, err)
 	generated, err := filepath.Glob(filepath.Join(dir, program, "theatre", "grain_gen*"))
 	require.NoError(t, err)
+
 	for _, file := range generated {
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(root, program, "theatre", filepath.Base(file)), b, 0o644))
 	}
+
 	stored := t.TempDir()
 	_, err = child.Run(ctx, dir, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+program+"/cmd")
 	require.NoError(t, err)
 	_, err = child.Run(ctx, dir, "./theatre", "store", stored)
 	require.NoError(t, err)
-	_, err = child.Run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu", "--hard-dereference", "-cSzf", archive, ".")
+	_, err = child.Run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0",
+		"--numeric-owner", "--format=gnu", "--hard-dereference", "-cSzf", archive, ".")
 	require.NoError(t, err)
 }

@@ -20,13 +20,16 @@ import (
 // parsed returns the files of a package that match a pattern.
 func parsed(t *testing.T, folder, pattern string) (files []*ast.File) {
 	t.Helper()
+
 	names, err := filepath.Glob(filepath.Join("../..", folder, pattern))
 	require.NoError(t, err)
+
 	for _, name := range names {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments|parser.SkipObjectResolution)
 		require.NoError(t, err)
 		files = append(files, f)
 	}
+
 	return files
 }
 
@@ -36,6 +39,7 @@ func TestEachPromisedPackageHasAnExample(t *testing.T) {
 		f, ok := d.(*ast.FuncDecl)
 		return ok && strings.HasPrefix(f.Name.Name, "Example")
 	}
+
 	for _, folder := range slices.Concat(slices.Collect(maps.Values(promised))...) {
 		has := slices.ContainsFunc(parsed(t, folder, "*_test.go"), func(f *ast.File) bool { return slices.ContainsFunc(f.Decls, isExample) })
 		assert.True(t, has, "%s has no Example function", folder)
@@ -45,7 +49,9 @@ func TestEachPromisedPackageHasAnExample(t *testing.T) {
 // go doc shows no fields of an alias. So the comment of the alias names them.
 func TestAliasesNameTheirFields(t *testing.T) {
 	t.Parallel()
-	listed, checked := slices.Concat(slices.Collect(maps.Values(promised))...), 0
+
+	listed := slices.Concat(slices.Collect(maps.Values(promised))...)
+	checked := 0
 	for _, folder := range listed {
 		for _, f := range parsed(t, folder, "*.go") {
 			for spec, comment := range typesOf(f) {
@@ -53,17 +59,21 @@ func TestAliasesNameTheirFields(t *testing.T) {
 				if !ok || !spec.Assign.IsValid() || !spec.Name.IsExported() {
 					continue
 				}
+
 				from, ours := strings.CutPrefix(importOf(f, target.X.(*ast.Ident).Name), module)
 				if !ours || slices.Contains(listed, from) {
 					continue
 				}
+
 				for _, field := range exportedFields(parsed(t, from, "*.go"), target.Sel.Name) {
 					checked++
-					assert.True(t, regexp.MustCompile(`\b`+field+`\b`).MatchString(comment), "the comment of %s in %s lacks the field %s", spec.Name, folder, field)
+					assert.True(t, regexp.MustCompile(`\b`+field+`\b`).MatchString(comment),
+						"the comment of %s in %s lacks the field %s", spec.Name, folder, field)
 				}
 			}
 		}
 	}
+
 	require.NotZero(t, checked)
 }
 
@@ -77,6 +87,7 @@ func typesOf(f *ast.File) map[*ast.TypeSpec]string {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -88,6 +99,7 @@ func importOf(f *ast.File, name string) string {
 			return imported
 		}
 	}
+
 	return ""
 }
 
@@ -99,6 +111,7 @@ func exportedFields(files []*ast.File, name string) (fields []string) {
 			if !ok || spec.Name.Name != name {
 				continue
 			}
+
 			for _, field := range s.Fields.List {
 				for _, one := range field.Names {
 					if one.IsExported() {
@@ -108,5 +121,6 @@ func exportedFields(files []*ast.File, name string) (fields []string) {
 			}
 		}
 	}
+
 	return fields
 }

@@ -31,10 +31,12 @@ func eachFile(dir string, wanted func(file string) bool, visit func(folder strin
 		case path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go") || !wanted(file):
 			return nil
 		}
+
 		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, file), nil, parser.SkipObjectResolution|parser.ParseComments)
 		if err == nil {
 			visit(path.Dir(file), f)
 		}
+
 		return err
 	})
 }
@@ -53,6 +55,7 @@ func (l *lister) source(dir string) error {
 		if importable(folder) {
 			l.say("package %s %s", folder, f.Name.Name)
 		}
+
 		for n := range ast.Preorder(f) {
 			l.route(n)
 			if slices.Contains(commands, folder) {
@@ -96,9 +99,11 @@ func (l *lister) command(name string, n ast.Node) {
 			}
 		}
 	}
+
 	if method, args := call(n); isFlag(method) {
 		say("--", args[:min(2, len(args))]...)
 	}
+
 	switch n := n.(type) {
 	case *ast.BasicLit:
 		if s, _ := literal(n); strings.HasPrefix(s, "MARTINELLI_") {
@@ -117,6 +122,7 @@ func (l *lister) command(name string, n ast.Node) {
 		if !ok || len(n.Values) != 1 {
 			return
 		}
+
 		if all, ok := n.Values[0].(*ast.CompositeLit); ok {
 			for _, one := range all.Elts {
 				switch one := one.(type) {
@@ -137,6 +143,7 @@ func call(n ast.Node) (method string, args []ast.Expr) {
 			return f.Sel.Name, c.Args
 		}
 	}
+
 	return "", nil
 }
 
@@ -153,6 +160,7 @@ func literal(e ast.Node) (string, bool) {
 	if !ok || l.Kind != token.STRING {
 		return "", false
 	}
+
 	s, err := strconv.Unquote(l.Value)
 	return s, err == nil
 }
@@ -165,15 +173,18 @@ func libraries(dir string) (map[string][]string, error) {
 		if !importable(folder) || f.Name.Name == "main" {
 			return
 		}
+
 		root := folder
 		for ; root != "."; root = path.Dir(root) {
 			if _, err := os.Stat(filepath.Join(dir, root, "go.mod")); err == nil {
 				break
 			}
 		}
+
 		if !slices.Contains(byModule[root], folder) {
 			byModule[root] = append(byModule[root], folder)
 		}
 	})
+
 	return byModule, err
 }

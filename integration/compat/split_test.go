@@ -30,6 +30,7 @@ func readShows(ctx context.Context, c grains.Caller) error {
 			return fmt.Errorf("show %s keeps %v: %v", key, kept, err)
 		}
 	}
+
 	return nil
 }
 
@@ -37,6 +38,7 @@ func readShows(ctx context.Context, c grains.Caller) error {
 func TestStoredLedgersAreSplit(t *testing.T) {
 	t.Parallel()
 	type use = func(context.Context, grains.Caller) error
+
 	for format, p := range map[int]struct {
 		kinds       []grains.Kind
 		read, touch use
@@ -49,31 +51,40 @@ func TestStoredLedgersAreSplit(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint("format", format), func(t *testing.T) {
 			t.Parallel()
+
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
+
 			// with runs a silo on a directory.
 			with := func(dir string, ledgers int, do func(*silo.Silo, *cluster.Operator) error) {
-				network, quiet := silo.NewNetwork(), slog.New(slog.DiscardHandler)
+				network := silo.NewNetwork()
+				quiet := slog.New(slog.DiscardHandler)
 				s, err := silo.Start(ctx, silo.Config{Grains: p.kinds, DataDir: dir, Ledgers: ledgers, Network: network, Logger: quiet})
 				require.NoError(t, err)
 				o, err := cluster.Operate(ctx, cluster.Config{Silos: s.Addr(), Listen: "operator:1", Network: network.Messages, Logger: quiet}, "")
 				require.NoError(t, err)
 				require.NoError(t, errors.Join(do(s, o), o.Close(), s.Stop(ctx)))
 			}
-			old, backup, split := t.TempDir(), t.TempDir(), t.TempDir()
+
+			old := t.TempDir()
+			backup := t.TempDir()
+			split := t.TempDir()
 			unpack(t, filepath.Join("testdata", fmt.Sprint("format", format), "directory.tar.gz"), old)
 			with(old, 0, func(_ *silo.Silo, o *cluster.Operator) error {
 				_, err := o.Backup(ctx, backup, cluster.BackupOptions{})
 				return err
 			})
+
 			_, err := cluster.RestoreBackup(backup, split)
 			require.NoError(t, err)
+
 			with(split, 3, func(s *silo.Silo, o *cluster.Operator) error {
 				r, err := o.Inspect(ctx, cluster.Inspection{})
 				require.NoError(t, err)
 				require.Len(t, r.Ledgers, 3)
 				return errors.Join(p.read(ctx, s), p.touch(ctx, s))
 			})
+
 			with(split, 3, func(s *silo.Silo, _ *cluster.Operator) error { return p.read(ctx, s) })
 		})
 	}

@@ -87,36 +87,45 @@ func (g *greeter) Hello(context.Context) (string, error) { return "Hello " + g.K
 // Go remembers what it has seen of a version, and several checkouts may be tested on one machine.
 func publish(t *testing.T, root, proxy string) module.Version {
 	t.Helper()
+
 	if _, err := os.Stat(filepath.Join(root, ".git")); err != nil {
 		t.Skip("no git checkout: what belongs to the module cannot be told")
 	}
-	tree, content := t.TempDir(), sha256.New()
+
+	tree := t.TempDir()
+	content := sha256.New()
 	fmt.Fprintln(content, root)
+
 	for path := range strings.SplitSeq(strings.TrimSuffix(command(t, root, nil, "git", "ls-files", "-zco", "--exclude-standard"), "\x00"), "\x00") {
 		text, err := os.ReadFile(filepath.Join(root, path))
 		if os.IsNotExist(err) {
 			continue // removed, and not committed yet
 		}
+
 		require.NoError(t, err)
 		fmt.Fprintln(content, path, len(text))
 		content.Write(text)
 		require.NoError(t, os.MkdirAll(filepath.Join(tree, filepath.Dir(path)), 0o700))
 		require.NoError(t, os.WriteFile(filepath.Join(tree, path), text, 0o600))
 	}
+
 	v := module.Version{Path: strings.TrimSuffix(own, "/"), Version: fmt.Sprintf("v0.0.0-test.x%x", content.Sum(nil)[:8])}
 	at := filepath.Join(proxy, v.Path, "@v")
 	require.NoError(t, os.MkdirAll(at, 0o700))
 	archive, err := os.Create(filepath.Join(at, v.Version+".zip"))
 	require.NoError(t, err)
 	defer archive.Close()
+
 	require.NoError(t, zip.CreateFromDir(archive, v, tree))
 	mod, err := os.ReadFile(filepath.Join(root, "go.mod"))
 	require.NoError(t, err)
+
 	for name, text := range map[string]string{
 		"list": v.Version + "\n", v.Version + ".mod": string(mod),
 		v.Version + ".info": fmt.Sprintf(`{"Version":%q,"Time":"2020-01-01T00:00:00Z"}`, v.Version),
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(at, name), []byte(text), 0o600))
 	}
+
 	return v
 }

@@ -31,14 +31,18 @@ prints() { local got; got=$(eval "$1" 2>&1) || true; [[ $got =~ $2 ]] || { echo 
 // The commands of each page do what it says, on the files that it has its reader write.
 func TestCommandsOfTheManual(t *testing.T) {
 	t.Parallel()
+
 	root, err := filepath.Abs("../..")
 	require.NoError(t, err)
+
 	for _, p := range manual(t) {
 		if !slices.ContainsFunc(p.blocks, func(b block) bool { return b.lang == "sh" }) {
 			continue
 		}
+
 		t.Run(strings.TrimSuffix(filepath.Base(p.path), ".md"), func(t *testing.T) {
 			t.Parallel()
+
 			if strings.Contains(scriptOf(p), "\nnpm ") {
 				// Only the Makefile's targets may install tools. A plain go test uses them if they are there.
 				if _, err := os.Stat("../../cluster/web/node_modules/.installed"); err != nil && os.Getenv("MAKELEVEL") == "" {
@@ -47,14 +51,17 @@ func TestCommandsOfTheManual(t *testing.T) {
 				if out, err := exec.Command("../../.ci/npm").CombinedOutput(); err != nil {
 					t.Skipf("%s", out)
 				}
+
 				command(t, root, nil, "make", "web-tools")
 			}
+
 			ctx := t.Context()
 			if end, ok := t.Deadline(); ok { // commands that hang are ended in time to show what they have printed
 				var cancel context.CancelFunc
 				ctx, cancel = context.WithDeadline(ctx, end.Add(-20*time.Second))
 				defer cancel()
 			}
+
 			shell := exec.CommandContext(ctx, "bash", "-c", ownPorts(t, clone.ReplaceAllString(scriptOf(p), "="+root)))
 			shell.Dir = t.TempDir()
 			shell.Env = append(os.Environ(), "CHECKOUT="+root)
@@ -101,6 +108,7 @@ func scriptOf(p page) string {
 			script += fmt.Sprintf("cat > %s <<'END-OF-FILE'\n%sEND-OF-FILE\n", b.file, b.text)
 		}
 	}
+
 	return script
 }
 

@@ -16,6 +16,7 @@ import (
 // inlineCommands returns the arguments of each distinct use of a program inside the sentences and tables of the pages.
 func inlineCommands(t *testing.T, pages []page, program string) []string {
 	t.Helper()
+
 	var uses []string
 	for _, p := range pages {
 		for _, span := range code.FindAllString(p.text, -1) {
@@ -24,6 +25,7 @@ func inlineCommands(t *testing.T, pages []page, program string) []string {
 			}
 		}
 	}
+
 	require.NotEmpty(t, uses)
 	slices.Sort(uses)
 	return slices.Compact(uses)
@@ -32,8 +34,10 @@ func inlineCommands(t *testing.T, pages []page, program string) []string {
 // In an application's module, go doc may take a short name such as "cluster" for a package of another dependency.
 func TestInlineGoDocCommandsFindTheirPackage(t *testing.T) {
 	t.Parallel()
+
 	application := t.TempDir()
 	newModule(t, application)
+
 	// An application has these packages only after it has added their modules.
 	modules := map[string]string{"grpcapi": "cluster/grpcapi", "state/postgres": "grains/state/postgres"}
 	for _, args := range inlineCommands(t, manual(t), "go doc") {
@@ -42,6 +46,7 @@ func TestInlineGoDocCommandsFindTheirPackage(t *testing.T) {
 			if folder, ok := modules[args]; ok || strings.HasPrefix(args, "./") || strings.HasPrefix(args, "-C ") {
 				dir = filepath.Join("../..", folder)
 			}
+
 			first, _, _ := strings.Cut(command(t, dir, nil, strings.Fields("go doc "+args)...), "\n")
 			if strings.HasPrefix(first, "package ") { // the documentation of a command has no package clause
 				require.Contains(t, first, own)
@@ -96,8 +101,10 @@ func benchmarkNames(t *testing.T) map[string]bool {
 // A command's help lists its flags, and an unknown command fails.
 func TestInlineSiloctlCommandsAndFlagsExist(t *testing.T) {
 	t.Parallel()
+
 	siloctl := filepath.Join(t.TempDir(), "siloctl.exe")
 	command(t, "../..", nil, "go", "build", "-o", siloctl, "./cluster/siloctl")
+
 	for _, args := range inlineCommands(t, manual(t), "siloctl") {
 		words := strings.Fields(args)
 		help := command(t, "", nil, siloctl, words[0], "--help")

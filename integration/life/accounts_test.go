@@ -36,11 +36,14 @@ func startWithAccounts(t *testing.T, config silo.Config) withAccounts {
 
 // join signs a person in, and stores the name in each way. It returns the principal.
 func (c withAccounts) join(p person) string {
-	ctx, s := c.Context(), c.silos[0]
+	ctx := c.Context()
+	s := c.silos[0]
 	principal, err := signInAt(s)(ctx, p.name)
 	require.NoError(c, err)
 	require.NoError(c, errors.Join(
-		shop.GetCubby(s, principal).Fill(ctx, p.number), shop.GetWorker(s, principal).Plan(ctx, shop.Job{Fault: p.name}), shop.Motto.At(s, principal).Set(ctx, p.name)))
+		shop.GetCubby(s, principal).Fill(ctx, p.number), shop.GetWorker(s, principal).Plan(ctx,
+			shop.Job{Fault: p.name}), shop.Motto.At(s, principal).Set(ctx, p.name)))
+
 	c.upload(p.key, principal)
 	return principal
 }
@@ -64,10 +67,12 @@ func (c withAccounts) waiting() map[string]string {
 	require.NoError(c, err)
 	list, err := data.DeletedAccounts(c.Context())
 	require.NoError(c, err)
+
 	all := map[string]string{}
 	for _, a := range list.Accounts {
 		all[a.Principal] = a.WaitsFor()
 	}
+
 	return all
 }
 
@@ -87,7 +92,8 @@ func TestADeletedAccountLeavesNoData(t *testing.T) {
 	for name, config := range map[string]silo.Config{"one ledger": {}, "three ledgers with tables": {StateCache: 4000, Ledgers: 2}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx, c := t.Context(), startWithAccounts(t, config)
+				ctx := t.Context()
+				c := startWithAccounts(t, config)
 				gone, kept := c.join(ada), c.join(bob)
 				c.upload("replaced", gone)
 				c.upload("replaced", kept)
@@ -122,7 +128,8 @@ func TestADeletedAccountLeavesNoData(t *testing.T) {
 func TestAccountsAreErasedAtMostHourly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), startWithAccounts(t, silo.Config{})
+		ctx := t.Context()
+		c := startWithAccounts(t, silo.Config{})
 		batches := func() int { return strings.Count(source(t, c.dir+"/output"), "deleted accounts are erased") }
 		require.NoError(t, grains.DeleteAccount(ctx, c.silos[0], c.join(ada)))
 		c.pass(time.Minute)
@@ -148,8 +155,11 @@ func TestAccountsAreErasedAtMostHourly(t *testing.T) {
 func TestAnAccountSaysWhatItWaitsForAndHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), startWithAccounts(t, silo.Config{Accounts: silo.Accounts{Every: 10 * time.Second}})
-		owing, watched, plain := c.join(ada), c.join(bob), c.join(person{key: "third", name: "Third"})
+		ctx := t.Context()
+		c := startWithAccounts(t, silo.Config{Accounts: silo.Accounts{Every: 10 * time.Second}})
+		owing := c.join(ada)
+		watched := c.join(bob)
+		plain := c.join(person{key: "third", name: "Third"})
 		worker := shop.GetWorker(c.silos[0], owing)
 		require.NoError(t, errors.Join(worker.Plan(ctx, shop.Job{Fault: shop.Fails}), worker.Call(ctx, 1)))
 		download, err := shop.Scans.At(c.silos[1], bob.key).Open(ctx)
@@ -191,18 +201,23 @@ func TestAnAccountSaysWhatItWaitsForAndHoldsUpNoOther(t *testing.T) {
 func TestAnAccountThatIsStillCalledHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), startWithAccounts(t, silo.Config{StateCache: 4000, Accounts: silo.Accounts{Every: 10 * time.Second}})
+		ctx := t.Context()
+		c := startWithAccounts(t, silo.Config{StateCache: 4000, Accounts: silo.Accounts{Every: 10 * time.Second}})
 		called, plain := c.join(bob), c.join(ada)
+
 		for i := range 60 { // The states leave the cache for tables.
 			require.NoError(t, shop.GetCubby(c.silos[0], fmt.Sprint(i)).Fill(ctx, 1))
 		}
+
 		calling, stop := context.WithCancel(ctx)
 		defer stop()
+
 		go func() {
 			for backoff.Sleep(calling, 20*time.Millisecond) {
 				_, _ = shop.GetCubby(c.silos[0], called).Swap(calling, 1) // It may fail while the grain is deleted.
 			}
 		}()
+
 		require.NoError(t, errors.Join(grains.DeleteAccount(ctx, c.silos[0], called), grains.DeleteAccount(ctx, c.silos[0], plain)))
 		time.Sleep(18 * time.Second)
 		waiting := c.waiting()
@@ -223,10 +238,12 @@ func TestAnAccountSaysThatItsBatchRuns(t *testing.T) {
 		c := startWithAccounts(t, silo.Config{})
 		gone := c.join(ada)
 		require.NoError(t, grains.DeleteAccount(t.Context(), c.silos[0], gone))
+
 		said := []string{c.waiting()[gone]}
 		for time.Sleep(59 * time.Second); said[len(said)-1] != ""; time.Sleep(10 * time.Millisecond) {
 			said = slices.Compact(append(said, c.waiting()[gone]))
 		}
+
 		require.Contains(t, said[0], "the next batch")
 		require.Equal(t, []string{"the running batch", ""}, said[1:])
 	})
@@ -277,9 +294,14 @@ func TestWhatCannotDeleteAnAccount(t *testing.T) {
 			_, err := silo.Start(t.Context(), silo.Config{Grains: kinds, Accounts: silo.Accounts{Kinds: []string{name}}})
 			require.ErrorContains(t, err, why)
 		}
-		ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Grains: kinds, Accounts: silo.Accounts{Kinds: []string{"motto"}}})
+
+		ctx := t.Context()
+		c := graintest.StartWith(t, graintest.Config{Grains: kinds, Accounts: silo.Accounts{Kinds: []string{"motto"}}})
 		require.ErrorIs(t, grains.DeleteAccount(ctx, c, "ada"), grains.ErrDenied, "a client")
-		require.ErrorIs(t, txn.Atomic(ctx, c.Silo(0), func(ctx context.Context) error { return grains.DeleteAccount(ctx, c.Silo(0), "ada") }), txn.ErrUnsupported)
+		require.ErrorIs(t, txn.Atomic(ctx, c.Silo(0), func(ctx context.Context) error {
+			return grains.DeleteAccount(ctx, c.Silo(0), "ada")
+		}), txn.ErrUnsupported)
+
 		for _, principal := range []string{"", "\xff", strings.Repeat("a", 257)} {
 			require.ErrorContains(t, grains.DeleteAccount(ctx, c.Silo(0), principal), "1 to 256 bytes")
 		}

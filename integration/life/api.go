@@ -25,14 +25,17 @@ func (p *processes) Post(ctx context.Context, path, key, body string) (int, stri
 	if err != nil {
 		return 0, "", err
 	}
+
 	if key != "" {
 		request.Header.Set("Idempotency-Key", key)
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return 0, "", err
 	}
 	defer response.Body.Close()
+
 	answer, err := io.ReadAll(response.Body)
 	return response.StatusCode, string(answer), err
 }

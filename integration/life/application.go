@@ -62,7 +62,7 @@ type world interface {
 	Data(ctx context.Context) (*cluster.Data, error)
 	// client returns a client of a build, which stays connected.
 	client(ctx context.Context, b build) (grains.Caller, error)
-	// whole says whether all silos are up and have one build.
+	// whole reports whether all silos are up and have one build.
 	whole() bool
 	// store sets where a device keeps its data.
 	store(name string, c *edge.Config) error
@@ -107,7 +107,8 @@ func newApplication(w world) *application {
 
 // count returns the rounds and checks since it was last called.
 func (a *application) count() (rounds int, checks int64) {
-	rounds, a.rounds = a.rounds, 0
+	rounds = a.rounds
+	a.rounds = 0
 	return rounds, a.checks.Swap(0)
 }
 
@@ -116,10 +117,12 @@ func (a *application) round(ctx context.Context) error {
 	if err := a.check(ctx, "old data", nil); err != nil {
 		return err
 	}
+
 	keys, writes := a.nextRound()
 	if err := a.perform(ctx, fmt.Sprint("writing round ", a.last), writes); err != nil {
 		return err
 	}
+
 	return a.check(ctx, "new data", keys)
 }
 
@@ -133,22 +136,27 @@ func (a *application) nextRound() (keys []string, writes []task) {
 			if f.Write == nil || f.Single && key != probe.Kept {
 				continue
 			}
+
 			if a.written[f.Name] == nil {
 				a.written[f.Name] = map[string][]int64{}
 			}
+
 			a.written[f.Name][key] = append(slices.Clip(a.written[f.Name][key]), a.last)
 			writes = append(writes, task{f, key, a.written[f.Name][key], f.Write})
 		}
 	}
+
 	return keys, writes
 }
 
 // features lists those that must work now.
 func (a *application) features() []probe.Feature {
-	all, whole := a.build.features(), a.whole()
+	all := a.build.features()
+	whole := a.whole()
 	if p, ok := a.world.(*processes); ok { // Simulated silos serve no dashboard.
 		all = append(all, p.edits()...)
 	}
+
 	return slices.DeleteFunc(all, func(f probe.Feature) bool { return f.Fragile && !whole || a.stopped[f.Name] })
 }
 
@@ -162,6 +170,7 @@ func (a *application) check(ctx context.Context, what string, keys []string) err
 			}
 		}
 	}
+
 	a.checks.Add(int64(len(reads)))
 	return errors.Join(a.perform(ctx, what, reads), a.checkClaims())
 }
@@ -172,9 +181,12 @@ func compare(ctx context.Context, f probe.Feature, u probe.Use) error {
 	if err != nil || slices.Equal(got, want) {
 		return err
 	}
-	if err = fmt.Errorf("it shows %v, and must show %v", got, want); !f.Lags {
+
+	err = fmt.Errorf("it shows %v, and must show %v", got, want)
+	if !f.Lags {
 		return final{err}
 	}
+
 	return err
 }
 
@@ -186,6 +198,7 @@ func (a *application) rest(ctx context.Context) error {
 			a.stopped[f.Name], stops = true, append(stops, task{f, probe.Kept, nil, f.Stop})
 		}
 	}
+
 	return errors.Join(a.perform(ctx, "stopping", stops), a.closePhone())
 }
 
@@ -206,11 +219,14 @@ func (a *application) perform(ctx context.Context, what string, tasks []task) er
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	errs := make([]error, len(tasks))
 	var all errgroup.Group
 	all.SetLimit(atOnce)
+
 	for i, t := range tasks {
 		all.Go(func() error {
 			u := a.use(c, t.key, t.rounds...)
@@ -218,6 +234,7 @@ func (a *application) perform(ctx context.Context, what string, tasks []task) er
 			return nil
 		})
 	}
+
 	_ = all.Wait() // errs has the errors
 	return errors.Join(errs...)
 }
@@ -240,16 +257,20 @@ type final struct{ error }
 func insist(ctx context.Context, what string, try func(context.Context) error) (last error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for pause := 25 * time.Millisecond; ; pause = backoff.Next(pause, 400*time.Millisecond) {
 		bounded, cancel := context.WithTimeout(ctx, oneTry)
 		err := try(bounded)
 		cancel()
+
 		if err == nil {
 			return nil
 		}
+
 		if last == nil || ctx.Err() == nil { // a try that was cut off says less than the one before
 			last = fmt.Errorf("%s: %w", what, err)
 		}
+
 		if errors.As(err, new(final)) {
 			return last
 		}
@@ -271,12 +292,14 @@ func (a *application) Claim(key, work string) {
 func (a *application) checkClaims() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	var errs []error
 	for key, work := range a.claims {
 		if len(work) > 1 {
 			errs = append(errs, fmt.Errorf("the idempotency key %q was given to each of %q", key, work))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -284,20 +307,26 @@ func (a *application) checkClaims() error {
 func (a *application) openDevice(ctx context.Context, name string, online bool, c edge.Config) (*edge.Node, error) {
 	principal := shop.Customer
 	if strings.HasPrefix(name, shop.FriendPrefix) {
-		principal, c.Friends = name, friends.Enable(friends.Config{})
+		principal = name
+		c.Friends = friends.Enable(friends.Config{})
 	}
-	if c.Keep = 10 * months; online {
+
+	c.Keep = 10 * months
+	if online {
 		a.signIn(principal, &c)
 	}
+
 	if err := a.store(name, &c); err != nil {
 		return nil, err
 	}
+
 	return edge.Open(context.WithoutCancel(ctx), c)
 }
 
 // signIn has a device connect as a principal.
 func (a *application) signIn(principal string, c *edge.Config) {
-	c.Sync, c.Dial = "wss://silos/edge", func(ctx context.Context, _ string) (session.Conn, error) { return a.dial(ctx, principal) }
+	c.Sync = "wss://silos/edge"
+	c.Dial = func(ctx context.Context, _ string) (session.Conn, error) { return a.dial(ctx, principal) }
 }
 
 // greet returns a session of a principal that no device uses.
@@ -306,10 +335,12 @@ func (a *application) greet(ctx context.Context, principal string) (*session.Ses
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := session.Greet(ctx, c, session.Hello{}); err != nil {
 		_ = c.Close() // it has failed already
 		return nil, err
 	}
+
 	s := session.New(c, session.Config{})
 	s.Start()
 	return s, nil
@@ -322,14 +353,17 @@ func (a *application) Ticket(ctx context.Context, principal string) (string, err
 		return "", err
 	}
 	defer s.Close(nil)
+
 	b, err := s.Request(ctx, session.ServiceTicket, session.Control, nil)
 	if err != nil {
 		return "", err
 	}
+
 	ticket, err := peering.DecodeTicket(b)
 	if err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf("%x", ticket.Group), nil
 }
 
@@ -340,18 +374,23 @@ const months = 100 * 24 * time.Hour
 func (a *application) Phone(ctx context.Context) (_ *edge.Node, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.phone == nil {
 		a.phone, err = a.openDevice(ctx, "phone", true, edge.Config{Grains: shop.Shared()})
 	}
+
 	return a.phone, err
 }
 
 func (a *application) closePhone() (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.phone != nil {
-		err, a.phone = a.phone.Close(), nil
+		err = a.phone.Close()
+		a.phone = nil
 	}
+
 	return err
 }
 
@@ -360,9 +399,11 @@ func (a *application) OnDevice(ctx context.Context, name string, online bool, f 
 	a.mu.Lock()
 	a.devices[name] = true
 	a.mu.Unlock()
+
 	n, err := a.openDevice(ctx, name, online, edge.Config{Grains: shop.Shared()})
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(f(n), n.Close())
 }

@@ -34,6 +34,7 @@ func (p *processes) edits() []probe.Feature {
 			},
 		}
 	}
+
 	return []probe.Feature{
 		edited("txn.State that is edited on the dashboard", "shop.Account", func(ctx context.Context, u probe.Use) ([]int64, error) {
 			return shop.GetAccount(u, editedKey).Rounds(ctx)
@@ -55,9 +56,11 @@ func (m *member) editedRow(ctx context.Context, kind string) (row cluster.Record
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &page)
 	}
+
 	if err != nil || len(page.Rows) == 0 || page.Rows[0].Value == nil {
 		return cluster.Record{Kind: kind, Key: editedKey, State: "rounds", Tag: cluster.Absent}, nil, err
 	}
+
 	err = json.Unmarshal(page.Rows[0].Value, &rounds)
 	return page.Rows[0], rounds, err
 }
@@ -68,20 +71,24 @@ func (m *member) edit(ctx context.Context, kind string, round int64) error {
 	if err != nil || slices.Contains(rounds, round) {
 		return err
 	}
+
 	put := func(rounds ...int64) error {
 		row.Value, _ = json.Marshal(rounds) // numbers
 		body, err := json.Marshal(row)
 		if err == nil {
 			_, err = fetch(ctx, http.MethodPost, m.Monitor+"/live/api/put", string(body))
 		}
+
 		return err
 	}
+
 	if err := put(append(rounds, round)...); err != nil {
 		return err
 	}
 	if put(-round) == nil {
 		return final{errors.New("a stale edit was saved")}
 	}
+
 	return nil
 }
 
@@ -91,17 +98,22 @@ func (t *trial) dashboardsAgree(ctx context.Context, _ grains.Caller) error {
 	for _, m := range t.silos.up() {
 		page, err := m.rows(ctx, shop.Moved, "")
 		history, errHistory := m.get(ctx, "/live/api/history")
-		if err = errors.Join(err, errHistory); err != nil {
+		err = errors.Join(err, errHistory)
+		if err != nil {
 			return err
 		}
 		if _, gaps, _ := strings.Cut(history, `"gaps":`); gaps != "[]}" {
 			return fmt.Errorf("the plots of silo %s have the gaps %s", m.Addr, gaps)
 		}
+
 		pages = append(pages, page)
 	}
-	if pages = slices.Compact(pages); len(pages) != 1 || !strings.Contains(pages[0], editedKey) {
+
+	pages = slices.Compact(pages)
+	if len(pages) != 1 || !strings.Contains(pages[0], editedKey) {
 		return fmt.Errorf("they show %q", pages)
 	}
+
 	return nil
 }
 
@@ -111,10 +123,12 @@ func (t *trial) logsThePerson(ctx context.Context, _ grains.Caller) error {
 		// A request is logged whether it succeeds or not.
 		_, _ = fetch(ctx, http.MethodPost, m.Web+"/api/grains/shop.Account/"+url.PathEscape(erasedKey)+"/Rounds", "{}")
 	}
+
 	log, err := t.requestsAboutThePerson(ctx)
 	if err == nil && strings.Count(log, `"key":"`+erasedKey) < len(t.silos.up()) {
 		err = fmt.Errorf("it shows %s", log)
 	}
+
 	return err
 }
 

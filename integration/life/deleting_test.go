@@ -37,44 +37,56 @@ func TestABackupHasNoKeyOfWhatWasDeleted(t *testing.T) {
 	t.Parallel()
 	onThreeSilos(t, func(t *testing.T, s *simulation) {
 		const many = 100
-		ctx, key := t.Context(), func(i int) string { return fmt.Sprintf("person-%03d", i) }
+		ctx := t.Context()
+		key := func(i int) string { return fmt.Sprintf("person-%03d", i) }
 		data, err := s.Data(ctx)
 		require.NoError(t, err)
+
 		requireKeys := func(want int) {
 			t.Helper()
+
 			time.Sleep(5 * time.Second) // simulated
-			dir, named := filepath.Join(t.TempDir(), "backup"), map[string]bool{}
+			dir := filepath.Join(t.TempDir(), "backup")
+			named := map[string]bool{}
 			_, err := s.Operator().Backup(ctx, dir, cluster.BackupOptions{})
 			require.NoError(t, err)
+
 			for _, key := range regexp.MustCompile(`person-\d{3}`).FindAllString(source(t, dir+"/*"), -1) {
 				named[key] = true
 			}
+
 			require.Len(t, named, want, "in the files of a backup")
 			rows, err := shop.FilledCubbies(ctx, s)
 			require.NoError(t, err)
 			require.Len(t, rows, want, "in the index")
+
 			runs, err := shop.Tidy.List(ctx, s, txn.Finished, "", 1)
 			require.NoError(t, err)
 			require.Equal(t, want, runs.Total)
+
 			listed, err := data.Keys(ctx, cluster.KeyQuery{Kind: "shop.Cubby", Limit: 2 * many})
 			require.NoError(t, err)
 			require.Len(t, listed.Keys, want)
 		}
+
 		for i := range many {
 			require.NoError(t, shop.GetCubby(s, key(i)).Fill(ctx, 7))
 			require.NoError(t, shop.GetCubby(s, key(i)).Dust(ctx))
 			require.NoError(t, shop.Tidy.At(s, key(i)).Start(ctx, shop.Chore{}))
 		}
+
 		requireKeys(many)
 		for i := 1; i < many; i++ {
 			require.NoError(t, shop.GetCubby(s, key(i)).Empty(ctx))
 			require.NoError(t, shop.Tidy.At(s, key(i)).Delete(ctx))
 		}
+
 		requireKeys(1)
 
 		for r, err := range data.Get(ctx, "shop.Cubby", key(1)) {
 			t.Errorf("an administrator gets %v, %v", r, err)
 		}
+
 		_, err = data.Put(ctx, cluster.Record{Kind: "shop.Cubby", Key: key(1), State: "held", Tag: cluster.Absent, Value: []byte("9")}, cluster.PutOptions{})
 		require.NoError(t, err)
 		held, err := shop.GetCubby(s, key(1)).Swap(ctx, 0)
@@ -87,7 +99,8 @@ func TestARunIsDeletedOnlyAfterItsEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := simulate(t, first, graintest.Config{Silos: 1})
-		ctx, run := t.Context(), shop.Buy.At(s, "order-of-ada")
+		ctx := t.Context()
+		run := shop.Buy.At(s, "order-of-ada")
 		require.NoError(t, run.Delete(ctx))
 		require.NoError(t, run.Start(ctx, shop.Purchase{Key: "k", Round: 1}))
 		require.ErrorIs(t, run.Delete(ctx), txn.ErrUnfinished)
@@ -108,6 +121,7 @@ func TestBlocksThatDeleteLoseNoCoin(t *testing.T) {
 		const cubbies = 4
 		_, err := shop.GetCubby(s, "0").Swap(t.Context(), 1)
 		require.NoError(t, err)
+
 		var users errgroup.Group
 		for user := range 3 {
 			c := s.Silo(user)
@@ -115,21 +129,27 @@ func TestBlocksThatDeleteLoseNoCoin(t *testing.T) {
 			exchange := func(ctx context.Context, n int) (err error) {
 				var hand int64
 				for _, i := range []int{n, n + 1 + user, n} {
-					if hand, err = cubby(i).Swap(ctx, hand); err != nil || n%5 == 4 { // this undoes a deletion
+					hand, err = cubby(i).Swap(ctx, hand)
+					if err != nil || n%5 == 4 { // this undoes a deletion
 						return errors.Join(err, shop.ErrShut)
 					}
 				}
+
 				return nil
 			}
+
 			count := func(ctx context.Context) (sum int64, _ error) {
 				for i := range cubbies {
 					held, err := cubby(i).Peek(ctx)
-					if sum += held; err != nil {
+					sum += held
+					if err != nil {
 						return 0, err
 					}
 				}
+
 				return sum, nil
 			}
+
 			users.Go(func() error {
 				for n := range 50 {
 					err := txn.Atomic(t.Context(), c, func(ctx context.Context) error { return exchange(ctx, n) })
@@ -140,9 +160,11 @@ func TestBlocksThatDeleteLoseNoCoin(t *testing.T) {
 						return errors.Join(err, fmt.Errorf("%d coins", sum))
 					}
 				}
+
 				return nil
 			})
 		}
+
 		require.NoError(t, users.Wait())
 	})
 }
@@ -159,9 +181,11 @@ func (p *failing) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 	if !fails || p.stores.Load() {
 		version, err = p.Provider.Save(ctx, by, f, r)
 	}
+
 	if fails {
 		return "", shop.ErrShut
 	}
+
 	return version, err
 }
 
@@ -169,9 +193,12 @@ func TestAJournalIsDeletedWholeOrNotAtAll(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := &failing{Provider: &state.Memory{}}
-		ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{
-			Grains: first.grains(), States: state.ByKind(map[string]state.Provider{"": state.Ledger, "shop.Cubby": p}), Labels: []map[string]string{shop.Labels},
+		ctx := t.Context()
+		c := graintest.StartWith(t, graintest.Config{
+			Grains: first.grains(), States: state.ByKind(map[string]state.Provider{"": state.Ledger, "shop.Cubby": p}),
+			Labels: []map[string]string{shop.Labels},
 		})
+
 		for n := range 16 {
 			save, stores, leaves := int64(1+n/4), n&1 != 0, n&2 != 0 // the mark, two segments, and the end of the mark
 			cubby := shop.GetCubby(c, fmt.Sprint(n))
@@ -183,9 +210,11 @@ func TestAJournalIsDeletedWholeOrNotAtAll(t *testing.T) {
 			want, err := cubby.Enter(ctx, 0, leaves)
 			require.NoError(t, err)
 			require.Equal(t, save > 1, want == 0)
+
 			if stores && leaves {
 				want = 0
 			}
+
 			_, err = cubby.Enter(ctx, 70, true)
 			require.NoError(t, err)
 			events, err := cubby.Enter(ctx, 0, false)
@@ -214,9 +243,12 @@ func TestALateSaveOfADeletionTakesNoNewEvents(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := &delaying{Provider: &state.Memory{}, arrives: make(chan func(), 1)}
-		ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{
-			Grains: first.grains(), States: state.ByKind(map[string]state.Provider{"": state.Ledger, "shop.Cubby": p}), Labels: []map[string]string{shop.Labels},
+		ctx := t.Context()
+		c := graintest.StartWith(t, graintest.Config{
+			Grains: first.grains(), States: state.ByKind(map[string]state.Provider{"": state.Ledger, "shop.Cubby": p}),
+			Labels: []map[string]string{shop.Labels},
 		})
+
 		for save := range int64(4) {
 			cubby := shop.GetCubby(c, fmt.Sprint(save))
 			enter := func(events int64) uint64 {
@@ -224,6 +256,7 @@ func TestALateSaveOfADeletionTakesNoNewEvents(t *testing.T) {
 				require.NoError(t, err)
 				return all
 			}
+
 			enter(3)
 			p.in.Store(1 + save)
 			require.ErrorIs(t, cubby.Empty(ctx), shop.ErrShut)

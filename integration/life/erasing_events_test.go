@@ -24,6 +24,7 @@ func TestErasedEventsLeaveTheLedger(t *testing.T) {
 				require.NoError(t, shop.Parcels.At(c.silos[0], p.key).Publish(t.Context(), shop.Sale{Padding: []byte(p.name)}))
 			}
 		}
+
 		time.Sleep(2 * time.Second)
 		require.Len(t, c.search("data", ada.key, ada.name), 2)
 

@@ -25,6 +25,7 @@ func paying(ctx context.Context, _ grains.CallInfo, next func(context.Context) e
 	if err := next(ctx); err != nil || !pays || wire.TurnOf(ctx).Kind() != "shop.Cubby" {
 		return err
 	}
+
 	cubby := wire.NewCaller(ctx.Value(wire.WaiterKey{}).(wire.Activation))
 	return shop.GetWorker(cubby, bob.key).Call(ctx, 7)
 }
@@ -33,10 +34,12 @@ func TestAnErasureDropsOwedCallsOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnDisks(t, silo.Config{Incoming: []grains.Interceptor{paying}})
-		ctx, s := t.Context(), c.silos[0]
+		ctx := t.Context()
+		s := c.silos[0]
 		pay := func(from string) {
 			require.NoError(t, shop.GetCubby(s, from).Fill(wire.WithValue(ctx, "pays", "yes"), 7))
 		}
+
 		refuses := func(keys []cluster.EraseKey, o cluster.EraseOptions, why string) {
 			_, err := c.eraseWith(keys, o)
 			require.ErrorContains(t, err, why)
@@ -44,12 +47,14 @@ func TestAnErasureDropsOwedCallsOnlyOnRequest(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []int64{7, 7, 7}, rounds)
 		}
+
 		require.NoError(t, shop.GetWorker(s, bob.key).Plan(ctx, shop.Job{Fault: shop.Fails}))
 		refuses(ada.keys("Cubby"), cluster.EraseOptions{Progress: func(step string) {
 			if step == "deleting key 1 of 1" { // after the check
 				pay(ada.key)
 			}
 		}}, "it keeps durable calls")
+
 		refuses(ada.keys("Cubby"), cluster.EraseOptions{}, "--drop-calls. Nothing was deleted")
 		pay("another")
 		time.Sleep(5 * time.Second)
@@ -68,12 +73,16 @@ func TestAnErasureDropsOwedCallsOnlyOnRequest(t *testing.T) {
 func TestAnErasureNoticesALateAnswerAndKeepsItAFailure(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ran, let, answer := make(chan struct{}), make(chan struct{}), make(chan string)
+		ran := make(chan struct{})
+		let := make(chan struct{})
+		answer := make(chan string)
+
 		c := startOnDisks(t, silo.Config{Incoming: []grains.Interceptor{func(context.Context, grains.CallInfo, func(context.Context) error) error {
 			close(ran)
 			<-let
 			return errors.New(ada.name)
 		}}})
+
 		done, err := c.eraseWith(ada.keys("Cubby"), cluster.EraseOptions{Progress: func(step string) {
 			switch step {
 			case "dropping dead letters and kept replies":
@@ -97,9 +106,11 @@ func TestAnErasureNoticesALateAnswerAndKeepsItAFailure(t *testing.T) {
 
 func TestAnErasureFindsUndescribedFieldsAndOldDirectories(t *testing.T) {
 	t.Parallel()
+
 	schema := *shop.GrainSchema()
 	schema.Kinds = slices.Clone(schema.Kinds)
 	schema.Kinds[slices.IndexFunc(schema.Kinds, func(k wire.KindSchema) bool { return k.Name == "shop.Cubby" })].Parts = nil
+
 	for _, ledgers := range []int{0, 2} {
 		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -72,24 +72,38 @@ func startSomeOnDisks(t *testing.T, config silo.Config, kinds string) *onDisks {
 	log, err := os.Create(filepath.Join(c.dir, "output"))
 	require.NoError(t, err)
 	used := regexp.MustCompile(kinds)
+
 	if config.Grains == nil {
 		config.Grains = shop.Grains()
 	}
+
 	config.Grains = slices.DeleteFunc(config.Grains, func(k grains.Kind) bool { return !used.MatchString(k.Name()) })
 	config.Authorize = shop.Authorize
-	config.Network, config.Join, config.Logger = silo.NewNetwork(), "a:7000,b:7000,c:7000", slog.New(slog.NewTextHandler(log, nil))
+	config.Network = silo.NewNetwork()
+	config.Join = "a:7000,b:7000,c:7000"
+	config.Logger = slog.New(slog.NewTextHandler(log, nil))
+
 	for addr := range strings.SplitSeq(config.Join, ",") {
-		config.Advertise, config.DataDir = addr, filepath.Join(c.dir, "data", addr[:1])
+		config.Advertise = addr
+		config.DataDir = filepath.Join(c.dir, "data", addr[:1])
 		c.configs = append(c.configs, config)
 	}
-	c.operator, err = cluster.Operate(t.Context(), cluster.Config{Silos: config.Join, Listen: "operator:1", Network: config.Network.Messages, Logger: config.Logger}, "")
+
+	c.operator, err = cluster.Operate(t.Context(), cluster.Config{
+		Silos:   config.Join,
+		Listen:  "operator:1",
+		Network: config.Network.Messages,
+		Logger:  config.Logger,
+	}, "")
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		for i := range c.silos {
 			c.kill(i)
 		}
 		require.NoError(t, errors.Join(c.operator.Close(), log.Close()))
 	})
+
 	c.start(0, 1, 2)
 	return c
 }
@@ -97,8 +111,12 @@ func startSomeOnDisks(t *testing.T, config silo.Config, kinds string) *onDisks {
 func (c *onDisks) start(some ...int) {
 	var starting errgroup.Group
 	for _, i := range some {
-		starting.Go(func() (err error) { c.silos[i], err = silo.Start(c.Context(), c.configs[i]); return err })
+		starting.Go(func() (err error) {
+			c.silos[i], err = silo.Start(c.Context(), c.configs[i])
+			return err
+		})
 	}
+
 	require.NoError(c, starting.Wait())
 	time.Sleep(5 * time.Second) // the silos share the slots, and note the cluster's format
 }
@@ -106,8 +124,10 @@ func (c *onDisks) start(some ...int) {
 func (c *onDisks) kill(some ...int) {
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	for _, i := range some {
-		if c.configs[i].Network.Kill(c.configs[i].Advertise); c.silos[i] != nil {
+		c.configs[i].Network.Kill(c.configs[i].Advertise)
+		if c.silos[i] != nil {
 			_ = c.silos[i].Stop(dead)
 		}
 	}
@@ -131,17 +151,21 @@ func (c *onDisks) search(below string, texts ...string) map[string][]string {
 		if err != nil || e.IsDir() {
 			return err
 		}
+
 		b, err := os.ReadFile(path)
 		if strings.HasSuffix(path, ".sst") {
 			b = append(c.unpacked(b), b...)
 		}
+
 		for _, text := range texts {
 			if bytes.Contains(b, []byte(text)) {
 				found[text] = append(found[text], strings.TrimPrefix(path, c.dir))
 			}
 		}
+
 		return err
 	}))
+
 	return found
 }
 
@@ -150,13 +174,16 @@ func (c *onDisks) unpacked(table []byte) (all []byte) {
 	r, err := sstable.NewMemReader(table, tableOptions())
 	require.NoError(c, err)
 	defer r.Close()
+
 	it, err := r.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
 	require.NoError(c, err)
+
 	for kv := it.First(); kv != nil; kv = it.Next() {
 		value, _, err := kv.Value(nil)
 		require.NoError(c, err)
 		all = append(append(all, kv.K.UserKey...), value...)
 	}
+
 	require.NoError(c, it.Close())
 	return all
 }
@@ -175,21 +202,26 @@ func (c *onDisks) searchBackup(name string, texts ...string) map[string][]string
 
 // swap sends one request by HTTP, always with the same idempotency key.
 func (c *onDisks) swap(p person) string {
-	request := httptest.NewRequestWithContext(c.Context(), "POST", "/grains/shop.Cubby/"+p.key+"/Swap", strings.NewReader(fmt.Sprintf(`{"round":%d}`, p.number)))
+	request := httptest.NewRequestWithContext(c.Context(), "POST",
+		"/grains/shop.Cubby/"+p.key+"/Swap", strings.NewReader(fmt.Sprintf(`{"round":%d}`, p.number)))
 	request.Header.Set("Idempotency-Key", p.key)
 	response := httptest.NewRecorder()
 	who := func(*http.Request) (string, error) { return partner, nil }
 	c.silos[0].API(who, silo.APIConfig{Serve: []string{"shop.Cubby"}}).ServeHTTP(response, request)
+
 	return response.Body.String()
 }
 
 // enrol stores a person in each way that can be erased.
 func (c *onDisks) enrol(p person) {
-	ctx, s := c.Context(), c.silos[0]
+	ctx := c.Context()
+	s := c.silos[0]
 	worker := shop.GetWorker(s, p.key)
 	require.NoError(c, errors.Join(
 		shop.GetCubby(s, p.key).Fill(ctx, p.number), shop.GetLocker(s, p.key).Put(ctx, p.number), shop.Tidy.At(s, p.key).Start(ctx, shop.Chore{Key: p.name}),
-		worker.Plan(ctx, shop.Job{Fault: shop.Fails}), worker.Call(ctx, p.number), shop.SetWorkerTick(ctx, worker, grains.Each(time.Second).Retry(9, time.Hour))))
+		worker.Plan(ctx, shop.Job{Fault: shop.Fails}), worker.Call(ctx, p.number),
+		shop.SetWorkerTick(ctx, worker, grains.Each(time.Second).Retry(9, time.Hour))))
+
 	time.Sleep(5 * time.Second) // the call becomes a dead letter, and the tick fails
 	require.NoError(c, worker.Plan(ctx, shop.Job{Fault: p.name}))
 	require.Contains(c, c.swap(p), fmt.Sprint(p.number))
@@ -199,9 +231,11 @@ func (c *onDisks) requireStored(p person, number int64) {
 	rounds, err := shop.GetCubby(c.silos[1], p.key).Rounds(c.Context())
 	require.NoError(c, err)
 	require.Equal(c, []int64{number, number, number}, rounds)
+
 	rounds, err = shop.GetLocker(c.silos[1], p.key).Rounds(c.Context())
 	require.NoError(c, err)
 	require.Equal(c, number != 0, len(rounds) == 1)
+
 	_, err = shop.Tidy.At(c.silos[1], p.key).Status(c.Context())
 	require.Equal(c, number == 0, errors.Is(err, txn.ErrNoRun))
 	page, err := c.silos[1].DeadLetters(c.Context(), cluster.DeadLetterQuery{Key: p.key})
@@ -214,7 +248,8 @@ func TestNoFileHasWhatWasErased(t *testing.T) {
 	for name, config := range map[string]silo.Config{"states in memory": {}, "states in tables of three ledgers": {StateCache: 4000, Ledgers: 2}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, keys := startOnDisks(t, config), ada.keys("Cubby", "Locker", "Worker", "tidy")
+				c := startOnDisks(t, config)
+				keys := ada.keys("Cubby", "Locker", "Worker", "tidy")
 				c.enrol(bob)
 				c.enrol(ada)
 				require.Len(t, c.search("data", ada.texts()...), 3)
@@ -263,6 +298,7 @@ func TestAnErasureReachesReplicasThatHaveMovedAway(t *testing.T) {
 			_, err := shop.GetCubby(c.silos[0], keys[i].Key).Swap(t.Context(), ada.number)
 			require.NoError(t, err)
 		}
+
 		c.configs, c.silos = append(c.configs, c.configs[0]), append(c.silos, nil)
 		c.configs[3].Advertise, c.configs[3].DataDir = "d:7000", filepath.Join(c.dir, "data", "d")
 		c.start(3)
@@ -270,12 +306,14 @@ func TestAnErasureReachesReplicasThatHaveMovedAway(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			return c.search("data", `"removed": true`)[`"removed": true`]
 		}
+
 		before := removed()
 		require.NotEmpty(t, before)
 
 		_, err := c.erase(keys)
 		require.NoError(t, err)
 		require.Empty(t, c.search("data", ada.texts()...))
+
 		for began := time.Now(); !slices.Equal(before, removed()); {
 			require.Less(t, time.Since(began), 2*time.Minute, "the visits end")
 		}
@@ -301,9 +339,11 @@ func TestAnErasureSaysWhatItCannotDo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := simulate(t, first, graintest.Config{Silos: 3, Seed: 1})
-		ctx, cubby := t.Context(), shop.GetCubby(s, ada.key)
+		ctx := t.Context()
+		cubby := shop.GetCubby(s, ada.key)
 		data, err := s.Data(ctx)
-		require.NoError(t, errors.Join(err, cubby.Fill(ctx, 7), shop.GetLocker(s, ada.key).Put(ctx, 7), shop.Buy.At(s, ada.key).Start(ctx, shop.Purchase{Key: "k", Round: 1})))
+		require.NoError(t, errors.Join(err, cubby.Fill(ctx, 7), shop.GetLocker(s, ada.key).Put(ctx, 7),
+			shop.Buy.At(s, ada.key).Start(ctx, shop.Purchase{Key: "k", Round: 1})))
 		for kind, why := range map[string]string{"buy": "the run is unfinished", "Cuby": "siloctl list"} {
 			_, err := data.Erase(ctx, ada.keys("Cubby", kind), cluster.EraseOptions{})
 			require.ErrorContains(t, err, why)
@@ -335,11 +375,14 @@ func TestAnErasureThatFailsLeavesNoPartOfAJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &failing{Provider: &state.Memory{}}
 		c := graintest.StartWith(t, graintest.Config{
-			Grains: first.grains(), States: state.ByKind(map[string]state.Provider{"": state.Ledger, "shop.Cubby": p}), Labels: []map[string]string{shop.Labels},
+			Grains: first.grains(), States: state.ByKind(map[string]state.Provider{"": state.Ledger, "shop.Cubby": p}),
+			Labels: []map[string]string{shop.Labels},
 		})
+
 		data, err := c.Operator().Data(t.Context())
 		require.NoError(t, err)
 		p.stores.Store(true)
+
 		for save := range int64(5) { // the mark, three segments, and the end of the mark
 			cubby := shop.GetCubby(c, ada.key)
 			require.NoError(t, cubby.Fill(t.Context(), 1))
@@ -348,6 +391,7 @@ func TestAnErasureThatFailsLeavesNoPartOfAJournal(t *testing.T) {
 			_, err = data.Erase(once, ada.keys("Cubby"), cluster.EraseOptions{})
 			cancel()
 			require.ErrorContains(t, err, shop.ErrShut.Error())
+
 			events, err := cubby.Enter(t.Context(), 0, false)
 			require.NoError(t, err)
 			require.Zero(t, events, "save %d", save)

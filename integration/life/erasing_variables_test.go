@@ -35,11 +35,14 @@ import (
 func onDevice(t *testing.T, kept *store.Memory, at *silo.Silo, use func(*edge.Node)) {
 	c := edge.Config{Grains: shop.Shared(), Store: kept, Logger: quiet}
 	if at != nil {
-		c.Sync, c.Dial = "wss://silos/edge", func(context.Context, string) (session.Conn, error) { return at.EdgePipe(shop.Customer), nil }
+		c.Sync = "wss://silos/edge"
+		c.Dial = func(context.Context, string) (session.Conn, error) { return at.EdgePipe(shop.Customer), nil }
 	}
+
 	n, err := edge.Open(t.Context(), c)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, errors.Join(n.Close(), kept.Open())) }()
+
 	use(n)
 }
 
@@ -56,6 +59,7 @@ func (c *onDisks) restore(backup string) {
 	for i := range c.configs {
 		c.configs[i].DataDir = filepath.Join(c.dir, "restored", fmt.Sprint(i))
 	}
+
 	_, err := cluster.RestoreBackup(filepath.Join(c.dir, backup), c.configs[0].DataDir)
 	require.NoError(c, err)
 	c.start(0, 1, 2)
@@ -64,12 +68,14 @@ func (c *onDisks) restore(backup string) {
 func TestNoFileHasAnErasedVariable(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, phone := t.Context(), store.NewMemory()
+		ctx := t.Context()
+		phone := store.NewMemory()
 		full := dataflow.Invariant("full", shop.Poured, variable.AtLeast(1), func(context.Context, grains.Caller, string) error { return nil })
 		move := dataflow.MoveEach("moving", shop.List, shop.Secrets, func(_ string, n int64) int64 { return n })
 		c := startSomeOnDisks(t, silo.Config{Grains: append(shop.Grains(), full.Kind(), move.Kind()), IdleAfter: time.Second, StateCache: 1000},
 			`^(list|steps|secrets|moving|tags|copies|copying|poured|full)$`)
-		keys, texts := ada.keys("list", "secrets", "tags", "copies", "poured"), ada.texts()
+		keys := ada.keys("list", "secrets", "tags", "copies", "poured")
+		texts := ada.texts()
 		for _, p := range []person{ada, bob} {
 			s := c.silos[2]
 			require.NoError(t, errors.Join(shop.List.At(s, p.key).Add(ctx, p.number), shop.Poured.At(s, p.key).Add(ctx, 1),
@@ -79,7 +85,8 @@ func TestNoFileHasAnErasedVariable(t *testing.T) {
 			require.NoError(t, errors.Join(n.Hold(ctx, shop.List.At(n, ada.key)), shop.List.At(n, ada.key).Add(ctx, 1), n.Flush(ctx)))
 		})
 		onDevice(t, phone, nil, func(n *edge.Node) {
-			list, steps := shop.List.At(n, ada.key), shop.Steps.At(n, bob.key)
+			list := shop.List.At(n, ada.key)
+			steps := shop.Steps.At(n, bob.key)
 			require.NoError(t, errors.Join(list.Change(ctx, []int64{2}, []int64{1}),
 				n.Group(ctx, func(ctx context.Context) error { return errors.Join(steps.Add(ctx, 100), list.Add(ctx, 3)) }), steps.Add(ctx, 7)))
 		})
@@ -158,12 +165,16 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 		listing := dataflow.ForEach("listing", shop.Tags, func(ctx context.Context, t *dataflow.Turn, key string) error {
 			return shop.Chart.On(t).Assign(ctx, slices.Values([]entry{{Key: key, Value: -1}}))
 		})
-		ctx, used := t.Context(), []string{"tags", "steps", "copies", "copying", "positive", "sums", "chart"}
+		ctx := t.Context()
+		used := []string{"tags", "steps", "copies", "copying", "positive", "sums", "chart"}
 		kinds := slices.DeleteFunc(shop.Grains(), func(k grains.Kind) bool { return !slices.Contains(used, k.Name()) })
-		kinds = append(kinds, wire.NewKind("shop.Notebook", wire.KindOptions{}, func(*wire.Grain) *shredder { return new(shredder) }, shop.NotebookMethods()...))
+		kinds = append(kinds, wire.NewKind("shop.Notebook", wire.KindOptions{},
+			func(*wire.Grain) *shredder { return new(shredder) }, shop.NotebookMethods()...))
 		c := graintest.StartWith(t, graintest.Config{Grains: append(kinds, listing.Kind()), Silos: 4, Seed: 1})
-		s, tags := c.Silo(0), shop.Tags.At(c, ada.key)
+		s := c.Silo(0)
+		tags := shop.Tags.At(c, ada.key)
 		require.NoError(t, errors.Join(tags.Add(ctx, 1), shop.Tags.At(c, bob.key).Add(ctx, 2)))
+
 		requireDerived := func(want ...entry) {
 			time.Sleep(8 * time.Second)
 			all, err := shop.Chart.On(c).All(ctx)
@@ -172,9 +183,11 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 			require.NoError(t, err)
 			require.ElementsMatch(t, want, slices.AppendSeq(slices.Collect(all), sums))
 		}
+
 		requireDerived(entry{Key: ada.key, Value: 1}, entry{Key: ada.key, Value: -1}, entry{Key: bob.key, Value: 2}, entry{Key: bob.key, Value: -1})
 		next, stop := iter.Pull2(tags.Watch(ctx, nil))
 		defer stop()
+
 		next()
 
 		require.ErrorIs(t, shop.Tags.Delete(ctx, c, ada.key), grains.ErrDenied)
@@ -188,19 +201,23 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 				time.Sleep(time.Second)
 				return
 			}
+
 			onDevice(t, store.NewMemory(), c.Silo(i), func(n *edge.Node) {
 				requireSet(t, shop.Tags.At(n, ada.key), 1)
 				require.ErrorIs(t, shop.Tags.Delete(ctx, n, ada.key), grains.ErrDenied)
 				holdAt(i + 1)
 				require.NotContains(t, n.Held(), tags.ID())
+
 				_, err := shop.Tags.At(n, ada.key).Len(ctx)
 				require.ErrorIs(t, err, variable.ErrDeleted)
 			})
 		}
+
 		holdAt(0)
 		_, err, _ := next()
 		require.ErrorIs(t, err, variable.ErrDeleted)
 		require.ErrorIs(t, tags.Add(ctx, 1), variable.ErrDeleted)
+
 		requireSet(t, tags)
 		requireDerived(entry{Key: bob.key, Value: 2}, entry{Key: bob.key, Value: -1})
 		requireSet(t, shop.Copies.At(c, ada.key))
@@ -222,8 +239,10 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 		})
 		require.NoError(t, err)
 		require.Zero(t, seen)
+
 		c.Restart(3)
 		requireDerived()
+
 		for key, err := range shop.Tags.Keys(ctx, c) {
 			t.Error("a key is left:", key, err)
 		}
@@ -240,11 +259,13 @@ func TestAnErasedOutputLeavesTheRecordOfItsProcess(t *testing.T) {
 			}
 			return shop.Copies.At(t, ada.key).Assign(ctx, slices.Values([]int64{ada.number}))
 		})
+
 		c := startSomeOnDisks(t, silo.Config{Grains: append(shop.Grains(), offering.Kind())}, `^(copies|offering)$`)
 		requireSet(t, shop.Copies.At(c.silos[0], ada.key), ada.number)
 		broken.Store(true)
 		_, err := c.erase(ada.keys("copies"))
 		require.ErrorContains(t, err, "process offering still has a record")
+
 		broken.Store(false)
 		_, err = c.erase(ada.keys("copies"))
 		require.NoError(t, err)
@@ -261,12 +282,15 @@ func TestNoFileHasWhatAProcessAssignedToAnErasedVariable(t *testing.T) {
 			return errors.Join(shop.Copies.At(t, ada.key).Assign(ctx, slices.Values([]int64{ada.number})),
 				shop.Copies.At(t, bob.key).Assign(ctx, slices.Values([]int64{offer.Load()})))
 		})
+
 		c := startSomeOnDisks(t, silo.Config{Grains: append(shop.Grains(), offering.Kind()), IdleAfter: time.Second}, `^(copies|offering)$`)
 		requireSet(t, shop.Copies.At(c.silos[0], ada.key), ada.number)
+
 		for _, p := range []person{{key: "nobody"}, ada} { // the first brings the record into a table
 			_, err := c.erase(p.keys("copies"))
 			require.NoError(t, err)
 		}
+
 		require.Empty(t, c.search("data", ada.texts()...))
 
 		c.kill(0, 1, 2)
@@ -285,15 +309,18 @@ func TestAnInvariantRetiresAfterARestore(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
+
 		c := startSomeOnDisks(t, silo.Config{Grains: append(shop.Grains(), stuck.Kind())}, `^(poured|stuck)$`)
 		longest := person{key: ada.key + strings.Repeat("a", 4096-len("poured"+ada.key))}
 		require.NoError(t, shop.Poured.At(c.silos[0], longest.key).Add(t.Context(), 1))
 		time.Sleep(time.Second)
 		require.NoError(t, shop.Poured.Delete(t.Context(), c.silos[0], longest.key))
 		require.NotEmpty(t, c.searchBackup("before", ada.key))
+
 		c.restore("before")
 		time.Sleep(10 * time.Second)
 		require.Empty(t, c.searchBackup("after", ada.key))
+
 		_, err := c.erase(longest.keys("poured"))
 		require.NoError(t, err)
 	})

@@ -34,21 +34,27 @@ func (f *follower) follow(ctx context.Context, o *cluster.Operator) error {
 	if err != nil {
 		return err
 	}
+
 	next := follower{places: map[place][]cluster.Record{}}
 	for maps.Copy(next.places, f.places); next.position == ""; {
 		batch, err := feed.Next(ctx)
 		if err != nil {
 			return err
 		}
-		if next.position = batch.Position; len(batch.Drop) > 0 {
+
+		next.position = batch.Position
+		if len(batch.Drop) > 0 {
 			clear(next.places)
 		}
+
 		for _, c := range batch.Changes {
-			if next.places[place{c.Key, c.Place}] = c.Records; len(c.Records) == 0 {
+			next.places[place{c.Key, c.Place}] = c.Records
+			if len(c.Records) == 0 {
 				delete(next.places, place{c.Key, c.Place})
 			}
 		}
 	}
+
 	*f = next
 	return nil
 }
@@ -56,18 +62,22 @@ func (f *follower) follow(ctx context.Context, o *cluster.Operator) error {
 // fed compares the copy with what an administrator reads.
 func (t *trial) fed(ctx context.Context, _ grains.Caller) error {
 	data, err := t.Data(ctx)
-	if err = errors.Join(err, t.copy.follow(ctx, t.silos.Operator)); err != nil {
+	err = errors.Join(err, t.copy.follow(ctx, t.silos.Operator))
+	if err != nil {
 		return err
 	}
+
 	line := func(r cluster.Record) string { return fmt.Sprintf("%q %s %d %s", r.Key, r.State, r.Event, r.Value) }
 	var copied, stored []string
 	for _, r := range slices.Concat(slices.Collect(maps.Values(t.copy.places))...) {
 		copied = append(copied, line(r))
 	}
+
 	page, err := data.Keys(ctx, cluster.KeyQuery{Kind: followed})
 	if err != nil {
 		return err
 	}
+
 	for _, key := range page.Keys {
 		for r, err := range data.Get(ctx, followed, key) {
 			if err != nil {
@@ -76,10 +86,13 @@ func (t *trial) fed(ctx context.Context, _ grains.Caller) error {
 			stored = append(stored, line(r))
 		}
 	}
+
 	slices.Sort(copied)
-	if slices.Sort(stored); len(stored) == 0 || !slices.Equal(copied, stored) {
+	slices.Sort(stored)
+	if len(stored) == 0 || !slices.Equal(copied, stored) {
 		return fmt.Errorf("its %d records differ from the %d that are stored", len(copied), len(stored))
 	}
+
 	return nil
 }
 

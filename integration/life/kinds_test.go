@@ -26,6 +26,7 @@ func source(t *testing.T, patterns ...string) string {
 	for _, pattern := range patterns {
 		files, err := filepath.Glob(pattern)
 		require.NoError(t, err)
+
 		for _, name := range files {
 			if !strings.HasSuffix(name, "_test.go") && !strings.HasSuffix(name, "grain_gen.go") {
 				content, err := os.ReadFile(name)
@@ -34,12 +35,14 @@ func source(t *testing.T, patterns ...string) string {
 			}
 		}
 	}
+
 	return all.String()
 }
 
 // The kinds come from the source of Martinelli, so a new one fails this test until the application has it.
 func TestTheApplicationHasEachKindOfData(t *testing.T) {
 	t.Parallel()
+
 	code := source(t, "internal/shop/*.go", "internal/club/v*/*.go")
 	locks := source(t, "internal/shop/*.lock", "internal/club/v*/*.lock")
 	handles := regexp.MustCompile(`\*crdt\.\w+`).FindAllString(source(t, "../../grains/variable/*.go"), -1)
@@ -64,6 +67,7 @@ func TestTheApplicationHasEachKindOfData(t *testing.T) {
 		if len(found) < kinds.least {
 			t.Errorf("%s: the pattern finds %d in %s, and there were %d: adapt it", kinds.what, len(found), kinds.files, kinds.least)
 		}
+
 		for _, match := range found {
 			if !regexp.MustCompile(strings.ReplaceAll(kinds.as, "KIND", match[1])).MatchString(kinds.in) {
 				t.Errorf("%s: the application lacks %s: add a feature that writes and reads it", kinds.what, match[1])
@@ -88,9 +92,13 @@ func TestARoundUsesAllThatIsDeclared(t *testing.T) {
 					used.Store(c.Variable.Kind(), nil)
 					return shop.Authorize(ctx, c)
 				},
-				AuthorizeRead: func(_ context.Context, r grains.Reading) error { used.Store(r.Variable.Kind(), nil); return nil },
+				AuthorizeRead: func(_ context.Context, r grains.Reading) error {
+					used.Store(r.Variable.Kind(), nil)
+					return nil
+				},
 			})
 			require.NoError(t, a.round(t.Context()))
+
 			for _, k := range b.grains() {
 				if _, ok := used.Load(k.Name()); !ok && (k.Grain() != nil || k.Variable() != nil) && k.Name() != record.Name {
 					t.Errorf("no feature of build %d uses %s", b+1, k.Name())

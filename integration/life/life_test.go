@@ -42,6 +42,7 @@ func TestMain(m *testing.M) {
 
 func TestShortForm(t *testing.T) {
 	t.Parallel()
+
 	logs := t.TempDir()
 	r := measure(t.Context(), nil, 1, true, logs, t.Output())
 	files, _ := filepath.Glob(filepath.Join(logs, "*", "*.log"))
@@ -49,8 +50,10 @@ func TestShortForm(t *testing.T) {
 		log, _ := os.ReadFile(name)
 		t.Logf("%s:\n%s", name, log[max(0, len(log)-8<<10):])
 	}
+
 	require.Empty(t, r.Failures)
 	require.NotEmpty(t, r.Bars)
+
 	for _, b := range r.Bars {
 		require.True(t, b.OK, "%s: %v", b.Bar, b.Value)
 	}
@@ -64,18 +67,25 @@ type simulation struct {
 }
 
 func simulate(t *testing.T, b build, c graintest.Config) (*simulation, *application) {
-	if c.Grains, c.States, c.Rules = b.grains(), b.states(&state.Memory{}), shop.Rules(); c.Authorize == nil {
+	c.Grains = b.grains()
+	c.States = b.states(&state.Memory{})
+	c.Rules = shop.Rules()
+
+	if c.Authorize == nil {
 		c.Authorize = shop.Authorize
 	}
+
 	c.Friends = &silo.Friends{}
 	for range c.Silos {
 		c.Labels = append(c.Labels, shop.Labels)
 	}
+
 	s := &simulation{Cluster: graintest.StartWith(t, c)}
 	s.signIn = signInAt(s.Silo(0))
 	a := newApplication(s)
 	a.build = b
 	t.Cleanup(func() { require.NoError(t, a.closePhone()) })
+
 	return s, a
 }
 
@@ -95,9 +105,11 @@ func (s *simulation) whole() bool { return true }
 
 func (s *simulation) store(name string, c *edge.Config) error {
 	kept, known := s.stores.LoadOrStore(name, store.NewMemory())
-	if c.Store = kept.(*store.Memory); known {
+	c.Store = kept.(*store.Memory)
+	if known {
 		return kept.(*store.Memory).Open()
 	}
+
 	return nil
 }
 
@@ -110,10 +122,12 @@ func (s *simulation) Revoke(ctx context.Context, principal string) error {
 }
 
 func (s *simulation) Post(ctx context.Context, path, key, body string) (int, string, error) {
-	request, response := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body)), httptest.NewRecorder()
+	request := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body))
+	response := httptest.NewRecorder()
 	if key != "" {
 		request.Header.Set("Idempotency-Key", key)
 	}
+
 	api(s.Silo(0)).ServeHTTP(response, request)
 	return response.Code, response.Body.String(), nil
 }
@@ -142,11 +156,14 @@ func TestEachFeatureNoticesALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, a := simulate(t, first, graintest.Config{Silos: 1})
 		require.NoError(t, a.round(t.Context()))
+
 		for _, f := range a.features() {
 			// A feature that shows the same after each round must notice a key that was never written.
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			lacksRound, lacksKey := compare(ctx, f, a.use(s, probe.Kept, 2, 3)), compare(ctx, f, a.use(s, "unused", 1))
+			lacksRound := compare(ctx, f, a.use(s, probe.Kept, 2, 3))
+			lacksKey := compare(ctx, f, a.use(s, "unused", 1))
 			cancel()
+
 			if errors.Join(lacksRound, lacksKey) == nil {
 				t.Errorf("%s accepts rounds that were never written", f.Name)
 			}

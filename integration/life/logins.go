@@ -19,6 +19,7 @@ func signInAt(s *silo.Silo) func(ctx context.Context, person string) (principal 
 	if err == nil {
 		l, err = login.New(s, login.Config{Issuer: issuer, Audience: audience, Client: provider.Client()})
 	}
+
 	return func(ctx context.Context, person string) (string, error) {
 		if err != nil {
 			return "", err
@@ -37,6 +38,7 @@ func signInHandler(s *silo.Silo) http.HandlerFunc {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
+
 		_, _ = io.WriteString(w, principal) // The caller tries again.
 	}
 }
@@ -46,14 +48,17 @@ func (p *processes) SignIn(ctx context.Context, person string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err
 	}
 	defer response.Body.Close()
+
 	answer, err := io.ReadAll(response.Body)
 	if response.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("signing in: status %d: %s", response.StatusCode, answer)
 	}
+
 	return string(answer), err
 }

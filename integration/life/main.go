@@ -63,6 +63,7 @@ func main() {
 	if len(os.Args) == 3 && os.Args[1] == siloRole {
 		os.Exit(serve(os.Args[2]))
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	var seed uint64
 	c := report.Command{
@@ -73,22 +74,28 @@ func main() {
 			f.Uint64Var(&seed, "seed", 1, "chooses the silos that rows hit, the moments of power cuts, and the bytes that change")
 		},
 	}
+
 	for _, r := range rows {
 		c.Parts = append(c.Parts, r.name)
 	}
+
 	for _, l := range layouts {
 		c.Parts = append(c.Parts, l.name)
 	}
+
 	violated := false
 	c.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
 		r := measure(ctx, c.Parts, seed, short, filepath.Join(results, "life"), stderr)
 		violated = slices.ContainsFunc(r.Bars, func(b report.Bar) bool { return !b.OK })
 		return r
 	}
+
 	code := c.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	if stop(); violated {
+	stop()
+	if violated {
 		code = report.ExitFailed
 	}
+
 	os.Exit(code)
 }
 
@@ -106,13 +113,16 @@ func measure(ctx context.Context, parts []string, seed uint64, short bool, logs 
 	events := chosen(rows, parts, func(r row) string { return r.name })
 	clusters := chosen(layouts, parts, func(l layout) string { return l.name })
 	if short {
-		events, clusters = slices.DeleteFunc(slices.Clone(events), func(r row) bool { return !r.short }), clusters[len(clusters)-1:]
+		events = slices.DeleteFunc(slices.Clone(events), func(r row) bool { return !r.short })
+		clusters = clusters[len(clusters)-1:]
 	}
+
 	table := &report.Section{Title: "Rows", Columns: report.Row{"row", "cluster", "rounds", "checks", "seconds"}}
 	r := &report.Report{Environment: report.Machine(), Sections: []*report.Section{table}}
 	if len(events) == 0 {
 		r.Failures = append(r.Failures, errors.New("the short form has none of these rows: leave --short out"))
 	}
+
 	for _, l := range clusters {
 		var t *trial
 		for i, event := range events {
@@ -123,16 +133,19 @@ func measure(ctx context.Context, parts []string, seed uint64, short bool, logs 
 				t = newTrial(l.ledgers, progress)
 				err = t.found(ctx)
 			}
+
 			if err == nil {
 				t.chance = rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE([]byte(l.name+event.name)))))
 				t.shuffle()
 				err = event.happen(t, ctx)
 			}
+
 			skipped := errors.Is(err, baddisk.ErrNoImage)
 			if ctx.Err() != nil {
 				r.Failures = append(r.Failures, fmt.Errorf("%s was interrupted: %w", event.name, errors.Join(ctx.Err(), t.close())))
 				return r
 			}
+
 			rounds, checks := t.count()
 			table.Rows = append(table.Rows, report.Row{event.name, l.name, rounds, checks, int(time.Since(began).Seconds())})
 			wrong := violations(err)
@@ -142,16 +155,19 @@ func measure(ctx context.Context, parts []string, seed uint64, short bool, logs 
 			} else {
 				r.AtMost(fmt.Sprintf("violations: %s, %s", event.name, l.name), float64(len(wrong)), 0)
 			}
+
 			if err != nil {
 				dir := filepath.Join(logs, fmt.Sprint(l.name, "-", event.name, "-", seed))
 				for _, v := range wrong {
 					fmt.Fprintf(progress, "  VIOLATION %.600s\n", strings.ReplaceAll(v.Error(), "\n", "; "))
 				}
+
 				fmt.Fprintf(progress, "  the silos' logs are in %s; again with --seed %d --only %s,%s\n", dir, seed, event.name, l.name)
 				if err := t.saveLogs(dir); err != nil {
 					r.Failures = append(r.Failures, err)
 				}
 			}
+
 			if err != nil || i == len(events)-1 { // the next row gets a sound cluster
 				if err := t.close(); err != nil {
 					r.Failures = append(r.Failures, err)
@@ -160,6 +176,7 @@ func measure(ctx context.Context, parts []string, seed uint64, short bool, logs 
 			}
 		}
 	}
+
 	return r
 }
 
@@ -169,10 +186,12 @@ func violations(err error) (all []error) {
 	if !ok && err != nil {
 		return []error{err}
 	}
+
 	if ok {
 		for _, one := range joined.Unwrap() {
 			all = append(all, violations(one)...)
 		}
 	}
+
 	return all
 }

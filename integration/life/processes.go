@@ -60,6 +60,7 @@ func (p *processes) place(m *member) error {
 	if err != nil {
 		return err
 	}
+
 	p.ports = append(p.ports, release)
 	m.Addr, m.Monitor, m.Web = fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+3), fmt.Sprint("127.0.0.1:", port+4)
 	return nil
@@ -96,9 +97,12 @@ func (p *processes) launch(ctx context.Context, m *member, join []*member) error
 	if err != nil {
 		return err
 	}
-	if m.process, err = child.Spawn(ctx, siloRole, string(encoded)); err != nil {
+
+	m.process, err = child.Spawn(ctx, siloRole, string(encoded))
+	if err != nil {
 		return err
 	}
+
 	p.ran = append(p.ran, *m)
 	return nil
 }
@@ -119,6 +123,7 @@ func (p *processes) launchAll(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -159,6 +164,7 @@ func (m *member) ended() (why string, ended bool) {
 // awaitEnd waits for a silo to end by itself, with an error that names something.
 func (m *member) awaitEnd(ctx context.Context, naming string) error {
 	defer m.kill()
+
 	return insist(ctx, "silo "+m.Addr+" must end", func(context.Context) error {
 		switch why, ended := m.ended(); {
 		case !ended:
@@ -166,6 +172,7 @@ func (m *member) awaitEnd(ctx context.Context, naming string) error {
 		case !strings.Contains(why, naming):
 			return final{fmt.Errorf("its error %q does not name %s", why, naming)}
 		}
+
 		return nil
 	})
 }
@@ -180,15 +187,18 @@ func fetch(ctx context.Context, method, address, body string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err
 	}
 	defer response.Body.Close()
+
 	page, err := io.ReadAll(response.Body)
 	if response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s: %s", address, response.Status, page)
 	}
+
 	return string(page), err
 }
 
@@ -203,30 +213,37 @@ func (p *processes) await(ctx context.Context, healthy bool) (err error) {
 	if p.Operator != nil {
 		_ = p.Close() // its silos may be gone
 	}
-	if p.Operator, err = cluster.Operate(ctx, cluster.Config{Silos: addrs(up), Logger: quiet}, secret); err != nil {
+
+	p.Operator, err = cluster.Operate(ctx, cluster.Config{Silos: addrs(up), Logger: quiet}, secret)
+	if err != nil {
 		return err
 	}
+
 	p.mu.Lock()
 	p.web = nil
 	for _, m := range up {
 		p.web = append(p.web, *m)
 	}
 	p.mu.Unlock()
+
 	return insist(ctx, "the cluster must settle", func(ctx context.Context) error {
 		for _, m := range up {
 			if why, ended := m.ended(); ended {
 				return final{fmt.Errorf("silo %s has ended: %s", m.Addr, why)}
 			}
 		}
+
 		for _, m := range up {
 			if _, err := m.get(ctx, "/readyz"); err != nil {
 				return err
 			}
 		}
+
 		r, err := p.Inspect(ctx, cluster.Inspection{})
 		if err != nil {
 			return err
 		}
+
 		return settled(r, len(up), healthy)
 	})
 }
@@ -235,20 +252,25 @@ func settled(r *cluster.Report, up int, healthy bool) error {
 	if healthy && !r.Healthy() {
 		return fmt.Errorf("it is not healthy: %q", r.Problems)
 	}
+
 	serving, slots := 0, 0
 	for _, s := range r.Silos {
 		if s.State == "active" && s.Silent == "" && s.Slots > 0 && s.Moving == 0 {
-			serving, slots = serving+1, slots+s.Slots
+			serving = serving + 1
+			slots = slots + s.Slots
 		}
 	}
+
 	if serving != up || slots != r.Slots {
 		return fmt.Errorf("%d of %d silos serve %d of %d slots", serving, up, slots, r.Slots)
 	}
+
 	for _, l := range r.Ledgers {
 		if healthy && (len(l.Replicas) != 3 || slices.ContainsFunc(l.Replicas, func(r cluster.LedgerReplica) bool { return !r.Voter })) {
 			return fmt.Errorf("ledger %d has the replicas %v", l.Number, l.Replicas)
 		}
 	}
+
 	return nil
 }
 
@@ -260,12 +282,15 @@ func (p *processes) client(ctx context.Context, b build) (grains.Caller, error) 
 	if p.clients[b] == nil {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
+
 		c, err := cluster.Connect(ctx, cluster.Config{Silos: addrs(p.up()), Grains: b.shared(), Logger: quiet})
 		if err != nil {
 			return nil, err
 		}
+
 		p.clients[b] = c
 	}
+
 	return p.clients[b], nil
 }
 
@@ -291,6 +316,7 @@ func (p *processes) about(path, principal string) string {
 func (p *processes) anySilo() *member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var m member
 	for _, i := range rand.Perm(len(p.web)) {
 		m = p.web[i]
@@ -298,6 +324,7 @@ func (p *processes) anySilo() *member {
 			break
 		}
 	}
+
 	return &m
 }
 
@@ -317,6 +344,7 @@ func (p *processes) saveLogs(dir string) error {
 		name := fmt.Sprintf("%02d-%s.log", i, strings.ReplaceAll(m.Addr, ":", "-"))
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(m.process.Log()), 0o644))
 	}
+
 	return err
 }
 
@@ -326,16 +354,20 @@ func (p *processes) end() error {
 	if p.Operator != nil {
 		_ = p.Close() // its silos may be gone
 	}
+
 	for _, m := range p.ran {
 		m.kill()
 	}
+
 	for _, release := range p.ports {
 		release()
 	}
+
 	if p.image != nil {
 		if err := p.image.Close(); err != nil {
 			return err
 		}
 	}
+
 	return os.RemoveAll(p.dir)
 }

@@ -31,6 +31,7 @@ func (t *trial) deploy(ctx context.Context, b build, silos ...*member) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -66,9 +67,15 @@ func (t *trial) nextBuild(ctx context.Context) error {
 			return t.inDrawer(ctx, true, func() time.Time { return time.Now().Add(months) }, t.emptyDrawer)
 		},
 		m.stop,
-		func() error { m.Build = misfit; return t.silos.launch(ctx, m, t.silos.members) },
+		func() error {
+			m.Build = misfit
+			return t.silos.launch(ctx, m, t.silos.members)
+		},
 		func() error { return m.awaitEnd(ctx, v2.Members.Name) },
-		func() error { m.Build = second; return t.restarted(ctx, "a wrong build was refused") })
+		func() error {
+			m.Build = second
+			return t.restarted(ctx, "a wrong build was refused")
+		})
 }
 
 func (t *trial) migrated(ctx context.Context, _ grains.Caller) error {
@@ -76,10 +83,12 @@ func (t *trial) migrated(ctx context.Context, _ grains.Caller) error {
 	if err != nil {
 		return err
 	}
+
 	// One converts a state, and one moves a kind to another provider.
 	if len(all.All) != 2 || slices.ContainsFunc(all.All, func(m cluster.Migration) bool { return m.Phase != cluster.MigrationDone }) {
 		return fmt.Errorf("they are %+v", all)
 	}
+
 	return nil
 }
 
@@ -88,14 +97,17 @@ func (t *trial) keepsDropped(ctx context.Context, _ grains.Caller) error {
 	if t.build == first {
 		return nil
 	}
+
 	r, err := t.silos.Inspect(ctx, cluster.Inspection{Schema: true})
 	if err != nil {
 		return err
 	}
+
 	want := len(t.written[v1.Dropped])
 	if !slices.ContainsFunc(r.Undeclared, func(u cluster.Undeclared) bool { return u.Kind == v1.Taps.Name && u.Variables == want }) {
 		return fmt.Errorf("the silos have %+v, and must have %d variables %s", r.Undeclared, want, v1.Taps.Name)
 	}
+
 	return nil
 }
 
@@ -107,6 +119,7 @@ func (t *trial) outdatedView(ctx context.Context, _ grains.Caller) error {
 	if _, err := dataflow.On(old, v1.Dues).Len(ctx); !errors.As(err, new(*dataflow.BuildError)) {
 		return fmt.Errorf("its error is %v", err)
 	}
+
 	return nil
 }
 
@@ -135,11 +148,13 @@ func (t *trial) emptyDrawer(ctx context.Context, n *edge.Node) error {
 		if refused := n.Refused(); len(refused) != 1 || !errors.Is(refused[0], edge.ErrDropped) {
 			return final{fmt.Errorf("only the dropped variable must be refused, and these are: %v", refused)}
 		}
+
 		card, err1 := v2.Members.At(c, drawer).Contains(ctx, v2.Card{Round: 1, Holder: "ada"})
 		medals, err2 := probe.Sorted(v2.Medals.At(c, drawer).All(ctx))
 		if err := errors.Join(err1, err2); err != nil || card && len(medals) == 1 {
 			return err
 		}
+
 		return fmt.Errorf("the card has arrived: %v; the medals are %v", card, medals)
 	})
 }
@@ -150,13 +165,18 @@ func (t *trial) simulated(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	t.say("go test -run TestUnderSimulatedTime")
 	t.checks.Add(1)
 	test := exec.CommandContext(ctx, "go", "test", "-vet=off", "-count=1", "-run", "^TestUnderSimulatedTime$", "./integration/life",
 		"-days", "40", "-ledgers", fmt.Sprint(t.silos.ledgers), "-seed", fmt.Sprint(t.chance.Uint64()))
-	test.Dir, test.Stdout, test.Stderr = root, t.progress, os.Stderr
+	test.Dir = root
+	test.Stdout = t.progress
+	test.Stderr = os.Stderr
+
 	if err := test.Run(); err != nil {
 		return fmt.Errorf("TestUnderSimulatedTime: %w", err)
 	}
+
 	return nil
 }

@@ -29,10 +29,12 @@ func (t *trial) userCode(ctx context.Context) error {
 						func(ctx context.Context, u probe.Use) error { return do(ctx, u, source, fault) }})
 				}
 			}
+
 			t.checks.Add(int64(len(tasks)))
 			return t.perform(ctx, what, tasks)
 		}
 	}
+
 	plan := func(ctx context.Context, u probe.Use, fault string) error {
 		return shop.GetWorker(u, u.Key).Plan(ctx, shop.Job{Round: u.Round(), Fault: fault})
 	}
@@ -40,15 +42,20 @@ func (t *trial) userCode(ctx context.Context) error {
 		each("giving work", func(ctx context.Context, u probe.Use, source, fault string) error {
 			return u.Steps(func() error { return plan(ctx, u, fault) }, func() error { return shop.Sources[source](ctx, u) })
 		}),
-		func() error { t.say("round %d: workers fail", t.last+1); return t.round(ctx) },
+		func() error {
+			t.say("round %d: workers fail", t.last+1)
+			return t.round(ctx)
+		},
 		each("work must be given up", func(ctx context.Context, u probe.Use, source, fault string) error {
 			if fault == shop.Slow {
 				return worked(ctx, u)
 			}
+
 			letters, err := shop.Letters(ctx, u)
 			if err == nil && (len(letters) == 0 || letters[0].Source != source || letters[0].Tries != shop.Tries || letters[0].Error == "") {
 				return fmt.Errorf("its letters are %+v", letters)
 			}
+
 			return err
 		}),
 		each("a retry must succeed", func(ctx context.Context, u probe.Use, _, _ string) error {
@@ -76,8 +83,10 @@ func (t *trial) broken(ctx context.Context) error {
 		if _, err := dataflow.On(c, shop.Tasted).Len(ctx); !errors.As(err, new(*dataflow.OperatorError)) {
 			return fmt.Errorf("the error of the view is %v", err)
 		}
+
 		return shop.Buy.At(c, shop.Spoil).Start(ctx, shop.Purchase{Key: shop.Spoil})
 	}
+
 	mend := func(ctx context.Context, c grains.Caller) error {
 		return shop.Spoiled.On(c).Remove(probe.Sure(ctx), shop.Spoil)
 	}
@@ -89,11 +98,15 @@ func (t *trial) broken(ctx context.Context) error {
 					return t.showsTrouble(ctx, area)
 				}))
 			}
+
 			return err
 		},
 		func() error { return t.expect(ctx, "mending", mend) },
 		func() error { return t.after(ctx, "a view, a process and a saga have failed, and are mended") },
-		func() error { m.kill(); return t.silos.settle(ctx) },
+		func() error {
+			m.kill()
+			return t.silos.settle(ctx)
+		},
 		func() error {
 			return t.expect(ctx, "a dead silo must show", func(ctx context.Context, _ grains.Caller) error { return t.showsDown(ctx, m) })
 		},
@@ -106,10 +119,12 @@ func (t *trial) showsTrouble(ctx context.Context, area string) error {
 	if err != nil {
 		return err
 	}
+
 	i := slices.IndexFunc(r.Troubles, func(one cluster.Trouble) bool { return one.Area == area && one.Next != "" })
 	if i < 0 {
 		return fmt.Errorf("status has %+v", r.Troubles)
 	}
+
 	return errors.Join(
 		t.anyPage(ctx, "/metrics", fmt.Sprintf("martinelli_trouble_seconds{area=%q", area)),
 		t.anyPage(ctx, "/live/state.json", "Health warning for", r.Troubles[i].Name))
@@ -123,6 +138,7 @@ func (t *trial) showsDown(ctx context.Context, m *member) error {
 	if !slices.ContainsFunc(r.Problems, func(p string) bool { return strings.Contains(p, m.Addr) }) {
 		return fmt.Errorf("status has %q", r.Problems)
 	}
+
 	return t.anyPage(ctx, "/live/state.json", m.Addr+" is down")
 }
 
@@ -134,5 +150,6 @@ func (t *trial) anyPage(ctx context.Context, path string, texts ...string) error
 			return err
 		}
 	}
+
 	return fmt.Errorf("no silo has %q at %s", texts, path)
 }

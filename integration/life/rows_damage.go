@@ -26,6 +26,7 @@ func (t *trial) powerCuts(ctx context.Context) error {
 		_, writes := t.nextRound()
 		last := &writes[t.chance.IntN(len(writes))]
 		t.say("round %d: the power fails after %s was written", t.last, last.feature.Name)
+
 		last.do = func(try context.Context, u probe.Use) error {
 			if err := last.feature.Write(try, u); err != nil {
 				return err
@@ -33,21 +34,26 @@ func (t *trial) powerCuts(ctx context.Context) error {
 			if err := t.cutPower(ctx); err != nil {
 				return final{err}
 			}
+
 			return nil
 		}
+
 		err = inOrder(
 			func() error { return t.perform(ctx, "writing through a power cut", writes) },
 			func() error { return t.restarted(ctx, "the power is back") })
 	}
+
 	return err
 }
 
 // moveToImage moves the directories of the silos to a file system that can lose power.
 func (t *trial) moveToImage(ctx context.Context) (err error) {
 	const cheap = true
-	if t.silos.image, err = baddisk.Mount(t.silos.dir, cheap); err != nil {
+	t.silos.image, err = baddisk.Mount(t.silos.dir, cheap)
+	if err != nil {
 		return err
 	}
+
 	t.silos.killAll()
 	for _, m := range t.silos.members {
 		from := m.Dir
@@ -56,6 +62,7 @@ func (t *trial) moveToImage(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	// Restore mounts the image anew, which syncs the files.
 	return inOrder(t.silos.image.Restore, func() error { return t.silos.start(ctx) })
 }
@@ -70,11 +77,16 @@ func (t *trial) cutPower(ctx context.Context) error {
 // Both changes hit one silo, unless it was replaced, so at most one is damaged. A byte that nobody reads has no effect.
 func (t *trial) flippedBytes(ctx context.Context) error {
 	t.stopped[shop.OneReplica] = true // a silo may come upon the byte amid a round
-	round := func() error { t.say("round %d: a byte was changed", t.last+1); return t.round(ctx) }
+	round := func() error {
+		t.say("round %d: a byte was changed", t.last+1)
+		return t.round(ctx)
+	}
+
 	ledgers := "log"
 	if t.chance.IntN(1+t.silos.ledgers) > 0 {
 		ledgers = "ledger-*"
 	}
+
 	// Most files are those of NATS, so the ledgers get a byte of their own.
 	for _, pattern := range []string{ledgers, "."} {
 		m := t.silos.members[0]
@@ -84,9 +96,11 @@ func (t *trial) flippedBytes(ctx context.Context) error {
 				if len(dirs) == 0 {
 					return fmt.Errorf("%s has no directory %s: %v", m.Dir, pattern, err)
 				}
+
 				dir := dirs[t.chance.IntN(len(dirs))]
 				flip, err := baddisk.FlipByte(dir, t.chance)
 				t.say("in %s: %v", dir, flip)
+
 				return err
 			},
 			func() error { return t.silos.launchAll(ctx) },
@@ -100,6 +114,7 @@ func (t *trial) flippedBytes(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -110,10 +125,14 @@ func (t *trial) orReplace(ctx context.Context, check func(context.Context) error
 	if !ended || errors.Is(err, errDiverged) {
 		return err
 	}
+
 	t.say("it refuses: %.200s", strings.TrimSpace(why))
 	var store string
 	return inOrder(
-		func() (err error) { store, err = t.storeOf(ctx, m); return err },
+		func() (err error) {
+			store, err = t.storeOf(ctx, m)
+			return err
+		},
 		func() error { return t.replaceRefusing(ctx, m) },
 		func() error { // if it had joined before it found the byte, it did not stop in order
 			return insist(ctx, "returning its rights", func(ctx context.Context) error { return t.silos.ReturnRights(ctx, store) })
@@ -128,13 +147,16 @@ func (t *trial) storeOf(ctx context.Context, m *member) (id string, err error) {
 		if err != nil {
 			return err
 		}
+
 		for _, s := range r.Silos {
 			if s.Addr == m.Addr {
 				id = string(s.ID)
 				return nil
 			}
 		}
+
 		return errors.New("the status lacks it")
 	})
+
 	return id, err
 }

@@ -35,7 +35,10 @@ func (t *trial) erase(ctx context.Context) error {
 			return insist(whole, "erasing", func(context.Context) error { return t.erasePerson(whole) })
 		},
 		func() error { return t.expect(ctx, "the request log must lose the person", t.hasForgottenThePerson) },
-		func() (err error) { leaver, err = t.deleteAccount(ctx); return err },
+		func() (err error) {
+			leaver, err = t.deleteAccount(ctx)
+			return err
+		},
 		func() error { return t.expect(ctx, "a feed must lose the person", t.fed) },
 		func() error {
 			t.silos.killAll()
@@ -56,7 +59,8 @@ func (t *trial) erase(ctx context.Context) error {
 // deleteAccount gives a new user a login and states, and deletes that account. The other users' files must stay.
 func (t *trial) deleteAccount(ctx context.Context) (principal string, _ error) {
 	err := t.expect(ctx, "storing an account", func(ctx context.Context, c grains.Caller) (err error) {
-		if principal, err = t.SignIn(ctx, "leaver"); err != nil {
+		principal, err = t.SignIn(ctx, "leaver")
+		if err != nil {
 			return err
 		}
 		return shop.GetCubby(c, principal).Fill(ctx, 1)
@@ -64,8 +68,10 @@ func (t *trial) deleteAccount(ctx context.Context) (principal string, _ error) {
 	if err != nil {
 		return "", err
 	}
+
 	whole, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	return principal, insist(whole, "deleting an account", func(context.Context) error {
 		data, err := t.Data(whole)
 		if err != nil {
@@ -81,14 +87,17 @@ func (t *trial) erasePerson(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var keys []cluster.EraseKey
 	for _, kind := range []string{"stream:sales", "shop.Report", "scans", followed} {
 		keys = append(keys, cluster.EraseKey{Kind: kind, Key: erasedKey})
 	}
+
 	done, err := data.Erase(ctx, keys, cluster.EraseOptions{})
 	if len(done.Silos) != len(t.silos.members) || len(done.Remains) != 1 || !strings.Contains(done.Remains[0], "the events of sales") {
 		return fmt.Errorf("it reports %+v and the error %v", done, err)
 	}
+
 	return nil
 }
 
@@ -96,12 +105,16 @@ func (t *trial) erasePerson(ctx context.Context) error {
 func isErased(ctx context.Context, c grains.Caller) error {
 	rounds, err := shop.GetCubby(c, erasedKey).Rounds(ctx)
 	scanned, errScanned := shop.GetScanner(c, erasedKey).Rounds(ctx)
-	if err = errors.Join(err, errScanned, shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{})); err != nil {
+	err = errors.Join(err, errScanned, shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{}))
+	if err != nil {
 		return err
 	}
+
 	first, err := shop.FirstSale(ctx, c, erasedKey)
-	if rounds = slices.Concat(rounds, scanned, first); slices.Max(rounds) != 0 {
+	rounds = slices.Concat(rounds, scanned, first)
+	if slices.Max(rounds) != 0 {
 		return final{fmt.Errorf("it shows %v", rounds)}
 	}
+
 	return err
 }

@@ -25,7 +25,7 @@ type limit struct {
 	// plain says that no atomic block can give this input.
 	plain bool
 	give  func(ctx context.Context, c grains.Caller, key string, size int) error
-	// arrived says whether input that was accepted has had its effect. It is nil if give itself shows that.
+	// arrived reports whether input that was accepted has had its effect. It is nil if give itself shows that.
 	arrived func(ctx context.Context, c grains.Caller, key string, size int) (bool, error)
 }
 
@@ -156,10 +156,12 @@ var paths = []path{
 		if err != nil {
 			return err
 		}
+
 		online, err := phone.Online(ctx)
 		if err != nil {
 			return err
 		}
+
 		return give(ctx, online)
 	}},
 }
@@ -177,6 +179,7 @@ func (t *trial) limits(ctx context.Context) error {
 			}
 		}
 	}
+
 	t.checks.Add(int64(len(tasks)))
 	return inOrder(
 		func() error { return t.perform(ctx, "limits", tasks) },
@@ -196,16 +199,19 @@ func (l limit) try(p path, size int) func(context.Context, probe.Use) error {
 			case err != nil || l.arrived == nil:
 				return err
 			}
+
 			accepted = true
 		}
+
 		if there, err := l.arrived(ctx, u, u.Key, size); err != nil || there {
 			return err
 		}
+
 		return errors.New("it was acknowledged, and has had no effect")
 	}
 }
 
-// isRefusal says whether an error blames the input.
+// isRefusal reports whether an error blames the input.
 func isRefusal(err error) bool {
 	return errors.As(err, new(*grains.Invalid)) || errors.Is(err, grains.ErrTooLarge) || errors.Is(err, txn.ErrRunLimit)
 }

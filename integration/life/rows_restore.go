@@ -25,8 +25,14 @@ func (t *trial) restore(ctx context.Context) error {
 	var session variable.Session
 	inBackup := t.written.clone()
 	return inOrder(
-		func() (err error) { dir, err = t.backUp(ctx, ""); return err },
-		func() (err error) { dir, err = t.backUp(ctx, dir); return err },
+		func() (err error) {
+			dir, err = t.backUp(ctx, "")
+			return err
+		},
+		func() (err error) {
+			dir, err = t.backUp(ctx, dir)
+			return err
+		},
 		func() error { return t.after(ctx, "a backup was taken") },
 		func() error {
 			return t.expect(ctx, "writing in a session", func(ctx context.Context, c grains.Caller) error {
@@ -38,6 +44,7 @@ func (t *trial) restore(ctx context.Context) error {
 				m.kill()
 				m.Dir = t.silos.newDir("silo")
 			}
+
 			_, err := cluster.RestoreBackup(dir, t.silos.members[0].Dir)
 			return err
 		},
@@ -57,6 +64,7 @@ func (t *trial) restore(ctx context.Context) error {
 					t.written[f.Name] = inBackup[f.Name]
 				}
 			}
+
 			return t.after(ctx, "the backup was restored")
 		},
 		func() error { return t.expect(ctx, "what was erased must stay so", isErased) },
@@ -70,6 +78,7 @@ var backupFiles = []string{backup.Ledger, backup.Variables, backup.Streams}
 func (t *trial) backUp(ctx context.Context, base string) (dir string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, patience) // a backup may outlast oneTry, so all tries share this deadline
 	defer cancel()
+
 	err := insist(ctx, "taking a backup", func(context.Context) error {
 		dir = t.silos.newDir("backup")
 		_, err := t.silos.Backup(ctx, dir, cluster.BackupOptions{Base: base})
@@ -78,6 +87,7 @@ func (t *trial) backUp(ctx context.Context, base string) (dir string, _ error) {
 	if err != nil {
 		return "", err
 	}
+
 	manifest, err := cluster.VerifyBackup(dir)
 	if err != nil {
 		return "", err
@@ -85,21 +95,25 @@ func (t *trial) backUp(ctx context.Context, base string) (dir string, _ error) {
 	if manifest.Stored == nil || manifest.Stored.Count == 0 {
 		return "", errors.New("the backup has no stored file")
 	}
+
 	manifest.Files[backup.Streams] = manifest.Streams
 	for _, name := range backupFiles {
 		if manifest.Files[name].Size == 0 {
 			return "", fmt.Errorf("the file %s of the backup is empty", name)
 		}
 	}
+
 	return dir, nil
 }
 
 func outlived(ctx context.Context, c grains.Caller) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+
 	if _, err := shop.GetAccount(c, "anybody").Rounds(ctx); !errors.Is(err, cluster.ErrOtherCluster) {
 		return fmt.Errorf("its error is %v", err)
 	}
+
 	return nil
 }
 
@@ -108,12 +122,15 @@ func refusesSession(ctx context.Context, c grains.Caller, token string) error {
 	if err != nil {
 		return final{err}
 	}
-	switch _, err = shop.Ever.At(c, "session").Contains(variable.WithSession(ctx, session), 1); {
+
+	_, err = shop.Ever.At(c, "session").Contains(variable.WithSession(ctx, session), 1)
+	switch {
 	case err == nil:
 		return final{errors.New("it has read")}
 	case errors.Is(err, variable.ErrSessionLost):
 		return nil
 	}
+
 	return err
 }
 
@@ -132,13 +149,16 @@ func (t *trial) handBack(ctx context.Context) error {
 			func() error { return insist(ctx, "handing back", n.HandBack) },
 			func() error { return insist(ctx, "handing in", n.Flush) })
 	}
+
 	phone, err := t.Phone(ctx)
 	if err != nil {
 		return err
 	}
+
 	err = again(phone)
 	for name := range t.devices {
 		err = errors.Join(err, t.OnDevice(ctx, name, true, again))
 	}
+
 	return err
 }

@@ -25,6 +25,7 @@ func (t *trial) launchNew(ctx context.Context, zone string) error {
 	if err != nil {
 		return err
 	}
+
 	m.Zone = zone
 	return t.silos.launch(ctx, m, t.silos.up())
 }
@@ -67,6 +68,7 @@ func (t *trial) replace(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return t.after(ctx, "all three silos were drained, removed and replaced")
 }
 
@@ -79,6 +81,7 @@ func (t *trial) addresses(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return t.restarted(ctx, "all silos were killed, and have new addresses")
 }
 
@@ -87,6 +90,7 @@ func (t *trial) addresses(ctx context.Context) error {
 func (t *trial) stranger(ctx context.Context) error {
 	m, other := t.silos.members[2], newTrial(t.silos.ledgers, t.progress)
 	other.last, other.began = 1000, t.began
+
 	err := inOrder(m.stop, func() error { return t.silos.settle(ctx) }, other.prepare,
 		func() error {
 			other.silos.members[2].Addr = m.Addr
@@ -94,11 +98,13 @@ func (t *trial) stranger(ctx context.Context) error {
 		},
 		func() error { return t.after(ctx, "a silo of the other cluster has the address of one of ours") },
 		func() error { return other.after(ctx, "the other cluster goes on") })
+
 	t.silos.ran = append(t.silos.ran, other.silos.ran...) // for their logs
 	t.checks.Add(other.checks.Load())
 	if err := errors.Join(err, other.close()); err != nil {
 		return err
 	}
+
 	return t.restarted(ctx, "our silo has its address again")
 }
 
@@ -112,8 +118,10 @@ func (t *trial) sickDisk(ctx context.Context, fault string) error {
 	if err != nil {
 		return err
 	}
+
 	m := t.silos.members[max(0, slices.IndexFunc(t.silos.members, func(m *member) bool { return m.Addr == r.LedgerLeader }))]
 	t.say("the disk of silo %s %s", m.Addr, fault)
+
 	return inOrder(
 		func() error { return m.process.Tell(fault) },
 		func() error { return m.awaitEnd(ctx, m.Dir) }, // a reminder writes each second
@@ -132,9 +140,11 @@ func (t *trial) missingFile(ctx context.Context) error {
 			if len(files) == 0 {
 				return fmt.Errorf("%s has no log of variables to remove: %v", m.Dir, err)
 			}
+
 			for _, f := range files {
 				err = errors.Join(err, os.Remove(f))
 			}
+
 			return err
 		},
 		func() error { return t.silos.launch(ctx, m, t.silos.members) },
@@ -148,5 +158,8 @@ func (t *trial) replaceRefusing(ctx context.Context, m *member) error {
 		func() error { return m.awaitEnd(ctx, m.Dir) },
 		func() error { return t.silos.settle(ctx) },
 		func() error { return t.remove(ctx, m) },
-		func() error { delete(t.written, shop.OneReplica); return t.join(ctx, m.Zone) })
+		func() error {
+			delete(t.written, shop.OneReplica)
+			return t.join(ctx, m.Zone)
+		})
 }

@@ -44,6 +44,7 @@ func (t *trial) asIntruder(check func(context.Context, *edge.Node) error) func(c
 			return err
 		}
 		defer n.Close()
+
 		return check(ctx, n)
 	}
 }
@@ -54,6 +55,7 @@ func denied(ctx context.Context, n *edge.Node) error {
 	} else if !errors.Is(err, grains.ErrDenied) {
 		return err
 	}
+
 	err := errors.Join(
 		shop.Reviews.At(n, shop.Customer).Add(ctx, -1), // not its own
 		shop.Visits.At(n, intruder).Add(ctx, 1),
@@ -66,6 +68,7 @@ func denied(ctx context.Context, n *edge.Node) error {
 	if r := n.Refused(); len(r) != 2 || !errors.Is(r[0], grains.ErrDenied) || !errors.Is(r[1], grains.ErrDenied) {
 		return final{fmt.Errorf("two of four changes must be denied, and the refusals are %v", r)}
 	}
+
 	return nil
 }
 
@@ -74,10 +77,12 @@ func recognised(ctx context.Context, n *edge.Node) error {
 	if err != nil {
 		return err
 	}
+
 	caller, err := shop.GetUsher(online, "gate").Caller(ctx)
 	if err == nil && caller != intruder {
 		return final{fmt.Errorf("it sees %q", caller)}
 	}
+
 	return err
 }
 
@@ -87,6 +92,7 @@ func (t *trial) revoked(ctx context.Context, _ grains.Caller) error {
 		return err
 	}
 	defer other.Close(nil)
+
 	var sessions []context.Context
 	for range 2 * len(t.silos.members) {
 		s, err := t.greet(ctx, intruder)
@@ -94,11 +100,14 @@ func (t *trial) revoked(ctx context.Context, _ grains.Caller) error {
 			return err
 		}
 		defer s.Close(nil)
+
 		sessions = append(sessions, s.Context())
 	}
+
 	if err := t.Revoke(ctx, intruder); err != nil {
 		return err
 	}
+
 	for _, s := range sessions {
 		select {
 		case <-s.Done():
@@ -106,6 +115,7 @@ func (t *trial) revoked(ctx context.Context, _ grains.Caller) error {
 			return final{errors.New("a session goes on")}
 		}
 	}
+
 	return context.Cause(other.Context())
 }
 
@@ -116,10 +126,12 @@ func (t *trial) bounded(ctx context.Context, _ grains.Caller) error {
 			_, err = t.Ticket(ctx, shop.Customer) // others get a session
 			return err
 		}
+
 		if err != nil {
 			return err
 		}
 		defer s.Close(nil)
 	}
+
 	return final{errors.New("the glutton has more sessions than there are silos")}
 }

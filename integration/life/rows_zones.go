@@ -17,9 +17,11 @@ func (t *trial) zones(ctx context.Context) error {
 			},
 			func() error { return t.silos.await(ctx, false) })
 	}
+
 	for _, zone := range []string{"b", "c", "c"} {
 		steps = append(steps, func() error { return t.launchNew(ctx, zone) }, func() error { return t.silos.await(ctx, false) })
 	}
+
 	return inOrder(append(steps,
 		func() error { return t.restarted(ctx, "six silos are in three zones") },
 		func() error {

@@ -51,10 +51,12 @@ func serve(encoded string) int {
 	if err == nil {
 		err = s.serve()
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, endedWith, err)
 		return 1
 	}
+
 	return 0
 }
 
@@ -65,6 +67,7 @@ func (s settings) serve() error {
 	filling := &fillingDisk{FS: disk.OS}
 	stalling := disk.NewStalling(filling)
 	disk.OS = stalling
+
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
@@ -75,6 +78,7 @@ func (s settings) serve() error {
 				filling.full.Store(true)
 			}
 		}
+
 		stop()
 		time.Sleep(child.StopWithin)
 		os.Exit(1) // a stalled disk must not keep the process after its parent has gone
@@ -95,6 +99,7 @@ func (s settings) serve() error {
 		paths.Handle("/edge", running.Edges(func(r *http.Request) (string, error) { return r.URL.Query().Get("principal"), nil }))
 		paths.Handle("POST /sign-in", signInHandler(running))
 		paths.Handle("/api/", http.StripPrefix("/api", api(running)))
+
 		paths.HandleFunc("POST /revoke", func(w http.ResponseWriter, r *http.Request) {
 			if err := running.Revoke(r.Context(), r.URL.Query().Get("principal")); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)

@@ -32,6 +32,7 @@ func valuesOf(t *testing.T, records iter.Seq2[cluster.Record, error]) (values []
 		require.Empty(t, r.Problem)
 		values = append(values, string(r.Value))
 	}
+
 	return values
 }
 
@@ -39,8 +40,11 @@ func TestOperatorsSeeAndEraseTextsAndLists(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startSomeOnDisks(t, silo.Config{Live: silo.Live{Loopback: true, Values: true}}, `^(minutes|minuted|queue|column|recipes)$`)
-		ctx, s := t.Context(), c.silos[0]
-		text, queue, column := shop.Minutes.At(s, ada.key), shop.Queue.At(s, ada.key), shop.Column.At(s, ada.key)
+		ctx := t.Context()
+		s := c.silos[0]
+		text := shop.Minutes.At(s, ada.key)
+		queue := shop.Queue.At(s, ada.key)
+		column := shop.Column.At(s, ada.key)
 		require.NoError(t, errors.Join(text.Append(ctx, "secret\n\"🍷\" "+ada.name), text.Splice(ctx, 0, 6, "7"),
 			queue.Append(ctx, 3, 9, 1, 3), queue.Remove(ctx, 1, 1), column.Append(ctx, 1, 2, 3), column.Move(ctx, 2, 0),
 			shop.Recipes.At(s, ada.key).Mutate(ctx, func(r *shop.Recipe, as *crdt.Minter) (*shop.Recipe, error) {
@@ -67,7 +71,8 @@ func TestOperatorsSeeAndEraseTextsAndLists(t *testing.T) {
 			require.Equal(t, []string{want}, valuesOf(t, data.Get(ctx, kind, ada.key)), "get")
 			require.Equal(t, []string{want}, valuesOf(t, backup.Records(kind)), "export")
 
-			response, request := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost/live/values.json?kind="+kind+"&key="+ada.key, nil)
+			response := httptest.NewRecorder()
+			request := httptest.NewRequest("GET", "http://localhost/live/values.json?kind="+kind+"&key="+ada.key, nil)
 			request.RemoteAddr = "127.0.0.1:50000"
 			c.silos[2].Handler().ServeHTTP(response, request)
 			var page struct{ Records []cluster.Record }
@@ -114,7 +119,8 @@ func TestABlockEditsWhatTheBlockBeforeHasLeft(t *testing.T) {
 		require.Equal(t, "abcdefghijklm", text)
 
 		inARow(func(ctx context.Context, s *silo.Silo, n int64) error { // a card goes from column to column
-			from, to := shop.Column.At(s, fmt.Sprint(n-1)), shop.Column.At(s, fmt.Sprint(n))
+			from := shop.Column.At(s, fmt.Sprint(n-1))
+			to := shop.Column.At(s, fmt.Sprint(n))
 			return errors.Join(from.RemoveFunc(ctx, func(card int64) bool { return card == 7 }), to.Append(ctx, 7))
 		})
 		for n := range last + 1 {

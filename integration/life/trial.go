@@ -62,6 +62,7 @@ func inOrder(steps ...func() error) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -98,6 +99,7 @@ func (t *trial) expect(ctx context.Context, what string, try func(ctx context.Co
 	if err != nil {
 		return err
 	}
+
 	t.checks.Add(1)
 	return insist(ctx, what, func(ctx context.Context) error { return try(ctx, c) })
 }
@@ -117,6 +119,7 @@ func (t *trial) converged(ctx context.Context, _ grains.Caller) error {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -126,10 +129,12 @@ func (t *trial) calm(ctx context.Context, _ grains.Caller) error {
 	if err != nil {
 		return err
 	}
+
 	for _, trouble := range r.Troubles {
 		if trouble.Area != "dead letter" && (trouble.Area != "durable call" || trouble.Name != "shop.Till.Deliver") {
 			return fmt.Errorf("it reports %+v", trouble)
 		}
 	}
+
 	return settled(r, len(t.silos.members), true)
 }

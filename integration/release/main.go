@@ -36,6 +36,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := run(ctx, *version, *out)
 	stop()
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)
@@ -44,9 +45,11 @@ func main() {
 
 func run(ctx context.Context, version, out string) (err error) {
 	r := &release{version: version}
-	if r.checkout, err = report.ModuleRoot(); err != nil {
+	r.checkout, err = report.ModuleRoot()
+	if err != nil {
 		return err
 	}
+
 	if r.version == "" {
 		var manifest struct{ Version string }
 		if err := readJSON(filepath.Join(r.checkout, web, "package.json"), &manifest); err != nil {
@@ -54,19 +57,25 @@ func run(ctx context.Context, version, out string) (err error) {
 		}
 		r.version = "v" + manifest.Version
 	}
+
 	if err := checkVersion(r.version); err != nil {
 		return err
 	}
-	if r.out, err = filepath.Abs(out); err != nil {
+
+	r.out, err = filepath.Abs(out)
+	if err != nil {
 		return err
 	}
 	if _, err := os.Stat(r.out); err == nil {
 		return fmt.Errorf("%s exists. Remove it, or name another directory", out)
 	}
-	if r.tree, err = os.MkdirTemp("", "release"); err != nil {
+
+	r.tree, err = os.MkdirTemp("", "release")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.tree)
+
 	dirs, err := r.copyTree(ctx)
 	if err != nil {
 		return err
@@ -77,10 +86,12 @@ func run(ctx context.Context, version, out string) (err error) {
 	if err := r.checkModules(ctx, dirs); err != nil {
 		return err
 	}
+
 	tarball, err := r.packClient(ctx)
 	if err != nil {
 		return err
 	}
+
 	return r.printSteps(ctx, dirs, tarball)
 }
 
@@ -90,6 +101,7 @@ func (r *release) copyTree(ctx context.Context) (dirs []string, _ error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for name := range strings.SplitSeq(strings.TrimSuffix(listed.Output, "\x00"), "\x00") {
 		if info, err := os.Lstat(filepath.Join(r.checkout, name)); err != nil || !info.Mode().IsRegular() {
 			continue // it is removed, or Go leaves it out too
@@ -97,11 +109,13 @@ func (r *release) copyTree(ctx context.Context) (dirs []string, _ error) {
 		if err := copyFile(filepath.Join(r.checkout, name), filepath.Join(r.tree, name)); err != nil {
 			return nil, err
 		}
+
 		dir, isModule := strings.CutSuffix(name, "/go.mod")
 		if isModule && !strings.HasPrefix(dir, "integration/") && !strings.HasPrefix(dir, "samples/") {
 			dirs = append(dirs, dir)
 		}
 	}
+
 	return dirs, nil
 }
 
@@ -110,18 +124,22 @@ func (r *release) printSteps(ctx context.Context, dirs []string, tarball string)
 	if err != nil {
 		return err
 	}
+
 	if status.Output != "" {
 		fmt.Println("The archives contain changes that are not committed. Commit them before you tag.")
 	}
+
 	tags := []string{r.version}
 	for _, dir := range dirs {
 		tags = append(tags, dir+"/"+r.version)
 	}
+
 	fmt.Printf(`%[1]s has %[2]s. To publish it:
   1. Copy %[1]s/commit/ over the checkout, and commit that on a branch of its own.
   2. Give that commit these tags, and push them: %[3]s
   3. npm publish --access public %[4]s
 `, r.out, r.version, strings.Join(tags, " "), tarball)
+
 	return nil
 }
 

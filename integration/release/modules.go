@@ -38,10 +38,12 @@ func (r *release) writeModules(dirs []string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, dir := range dirs {
 		if err := r.requireRelease(dir, sums); err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
+
 		// The go command gives a module the licence of its repository.
 		if err := copyFile(filepath.Join(r.tree, "LICENSE"), filepath.Join(r.tree, dir, "LICENSE")); err != nil {
 			return err
@@ -50,6 +52,7 @@ func (r *release) writeModules(dirs []string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -65,14 +68,17 @@ func (r *release) writeModule(dir string) (sums string, _ error) {
 	case len(mod.Replace)+len(mod.Exclude) > 0:
 		return "", fmt.Errorf("%s replaces or excludes a module, which its users would not. Remove that line of its go.mod", v.Path)
 	}
+
 	var archive bytes.Buffer
 	if err := zip.CreateFromDir(&archive, v, filepath.Join(r.tree, dir)); err != nil {
 		return "", err
 	}
+
 	version, err := module.EscapeVersion(v.Version)
 	if err != nil {
 		return "", err
 	}
+
 	at := filepath.Join(r.out, "proxy", v.Path, "@v")
 	err = errors.Join(
 		writeFile(filepath.Join(at, "list"), []byte(v.Version+"\n")),
@@ -83,6 +89,7 @@ func (r *release) writeModule(dir string) (sums string, _ error) {
 	if err != nil {
 		return "", err
 	}
+
 	ofZip, zipErr := dirhash.HashZip(filepath.Join(at, version+".zip"), dirhash.DefaultHash)
 	ofMod, modErr := dirhash.DefaultHash([]string{"go.mod"}, func(string) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(text)), nil })
 	return fmt.Sprintf("%[1]s %[2]s %[3]s\n%[1]s %[2]s/go.mod %[4]s\n", v.Path, v.Version, ofZip, ofMod), errors.Join(zipErr, modErr)
@@ -94,6 +101,7 @@ func (r *release) readGoMod(dir string) (*modfile.File, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	mod, err := modfile.Parse(file, text, nil)
 	return mod, text, err
 }
@@ -112,11 +120,13 @@ func (r *release) requireRelease(dir, sums string) error {
 	if err != nil {
 		return err
 	}
+
 	for name, text := range map[string][]byte{"go.mod": modfile.Format(mod.Syntax), "go.sum": append(others, sums...)} {
 		if err := errors.Join(writeFile(filepath.Join(r.tree, dir, name), text), writeFile(filepath.Join(r.out, "commit", dir, name), text)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -127,20 +137,24 @@ func (r *release) checkModules(ctx context.Context, dirs []string) error {
 	if err != nil {
 		return err
 	}
+
 	cache, proxy, _ := strings.Cut(strings.TrimSpace(usual.Output), "\n")
 	scratch, err := os.MkdirTemp("", "release-cache")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(scratch)
+
 	list := []string{
 		"GOMODCACHE=" + scratch, "GOPROXY=file://" + r.out + "/proxy,file://" + cache + "/cache/download," + proxy, "GONOPROXY=none",
 		"GOFLAGS=-modcacherw -buildvcs=false", "GOWORK=off", "go", "list", "-deps", "-f", "{{/* only errors */}}", "./...",
 	}
+
 	for _, dir := range append([]string{"."}, dirs...) {
 		if _, err := child.Run(ctx, filepath.Join(r.tree, dir), "env", list...); err != nil {
 			return fmt.Errorf("the published module in %s would not build: %w", dir, err)
 		}
 	}
+
 	return nil
 }

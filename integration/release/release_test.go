@@ -23,14 +23,17 @@ func tiny(t *testing.T, changed map[string]string) *release {
 			require.NoError(t, writeFile(filepath.Join(r.tree, name), []byte(text)))
 		}
 	}
+
 	return r
 }
 
 func TestAFurtherModuleRequiresTheRelease(t *testing.T) {
 	t.Parallel()
+
 	r := tiny(t, nil)
 	require.NoError(t, r.writeModules([]string{"more"}))
 	require.NoError(t, r.checkModules(t.Context(), []string{"more"}))
+
 	for _, file := range []string{"commit/more/go.mod", "proxy/" + mainModule + "/more/@v/v0.2.0.mod"} {
 		text, err := os.ReadFile(filepath.Join(r.out, file))
 		require.NoError(t, err)
@@ -41,6 +44,7 @@ func TestAFurtherModuleRequiresTheRelease(t *testing.T) {
 
 func TestWhatWouldBreakUsersIsRefused(t *testing.T) {
 	t.Parallel()
+
 	for why, changed := range map[string]map[string]string{
 		"replaces or excludes": {"go.mod": "module " + mainModule + "\nreplace example.com/a => ../a\n"},
 		"would not find it":    {"more/go.mod": "module example.com/more\n"},
@@ -52,10 +56,13 @@ func TestWhatWouldBreakUsersIsRefused(t *testing.T) {
 		if err == nil {
 			err = r.checkModules(t.Context(), nil)
 		}
+
 		require.ErrorContains(t, err, why)
 	}
+
 	for _, version := range []string{"0.2.0", "v0.2", "v2.0.0", "v2.0.0+incompatible"} {
 		require.Error(t, checkVersion(version), version)
 	}
+
 	require.ErrorContains(t, checkExports(`{"./a": "./dist/a.js", "./b": "./dist/b.js"}`, "package/dist/a.js\n"), "dist/b.js")
 }

@@ -27,10 +27,12 @@ func (r *runner) reportCoverage(results *report.Report) error {
 	if output, err := exec.Command("go", "tool", "covdata", "textfmt", "-i", r.coverage, "-o", file).CombinedOutput(); err != nil {
 		return fmt.Errorf("merge the coverage counters: %w: %s", err, output)
 	}
+
 	profiles, err := cover.ParseProfiles(file)
 	if err != nil {
 		return err
 	}
+
 	const all = "all"
 	statements, reached := map[string]int{}, map[string]int{}
 	for _, p := range profiles {
@@ -41,11 +43,13 @@ func (r *runner) reportCoverage(results *report.Report) error {
 			}
 		}
 	}
+
 	share := func(name string) float64 { return float64(reached[name]) / float64(statements[name]) }
 	table := results.Section("statement coverage", report.Row{"package", "statements", "reached"}, "For the lines: go tool cover -html "+file)
 	for _, name := range slices.Sorted(maps.Keys(statements)) {
 		table.Rows = append(table.Rows, report.Row{name, statements[name], report.Percent(share(name))})
 	}
+
 	results.Figure("statement coverage of the engines, in percent", 100*share(all))
 	return nil
 }

@@ -68,15 +68,18 @@ func parseFlags() (o options) {
 	flag.StringVar(&o.binary, "binary", "", "keep the build in this file, or use it if it exists, so that seeds replay after the code has changed")
 	flag.StringVar(&o.out, "out", "integration/results/simulate", "the directory for the histories of failures")
 	flag.Parse()
+
 	if o.from == 0 {
 		o.from = 1 + rand.Uint64N(1e9)
 	}
+
 	return o
 }
 
 // setSeed refuses zero, which stands for a search.
 func (o *options) setSeed(text string) (err error) {
-	if o.run.Seed, err = strconv.ParseUint(text, 10, 64); err != nil || o.run.Seed == 0 {
+	o.run.Seed, err = strconv.ParseUint(text, 10, 64)
+	if err != nil || o.run.Seed == 0 {
 		return errors.New("a seed is a number of 1 or more; leave out --seed to search")
 	}
 	return nil
@@ -96,6 +99,7 @@ func (o *options) setEngine(name string) error {
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	if err := simulate(ctx, parseFlags()); err != nil {
 		fmt.Fprintln(os.Stderr, "simulate:", err)
 		os.Exit(1)
@@ -117,6 +121,7 @@ func (o options) validate() error {
 	case o.run.Without != "" && !slices.Contains(switchable, faults.Fault(o.run.Without)):
 		return fmt.Errorf("there is no safety check %q; choose one of %v", o.run.Without, switchable)
 	}
+
 	if _, err := o.run.Draw(); err != nil {
 		return err
 	}
@@ -128,6 +133,7 @@ func (o options) validate() error {
 	if err == nil && !slices.Contains(points, o.run.Point) {
 		return fmt.Errorf("there is no point %q; choose one of %v", o.run.Point, points)
 	}
+
 	return err
 }
 

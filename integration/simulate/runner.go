@@ -35,6 +35,7 @@ func newRunner(ctx context.Context, o options, scratch string) (*runner, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	r := &runner{out: out, twice: o.twice, heaps: new(replay.HeapPool)}
 	simulation := "world"
 	if o.run.Engine != "" {
@@ -46,35 +47,44 @@ func newRunner(ctx context.Context, o options, scratch string) (*runner, error) 
 		simulation = engine.Package
 		r.flags += " --engine=" + engine.Name
 	}
+
 	if o.twice {
 		r.flags += " --twice"
 	}
-	if r.binary, err = filepath.Abs(cmp.Or(o.binary, filepath.Join(scratch, "seed.test"))); err != nil {
+
+	r.binary, err = filepath.Abs(cmp.Or(o.binary, filepath.Join(scratch, "seed.test")))
+	if err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return nil, err
 	}
+
 	flags := []string{"-tags=faults"}
 	if o.cover {
-		r.coverage, r.flags = scratch, r.flags+" --cover"
+		r.coverage = scratch
+		r.flags = r.flags + " --cover"
 		flags = append(flags, "-cover", "-coverpkg="+module+strings.Join(engines, ","+module))
 	}
+
 	if o.overlay != "" {
 		flags = append(flags, "-overlay="+o.overlay)
 	}
+
 	if o.binary != "" {
 		r.flags += " --binary " + r.binary
 		if _, err := os.Stat(r.binary); err == nil {
 			return r, nil
 		}
 	}
+
 	progress("building the simulator")
 	err = replay.Build(ctx, module+"integration/simulate/internal/"+simulation, r.binary, flags...)
 	if errors.Is(err, replay.ErrNotExact) {
 		progress("%v\nThe seeds run without exact replay and without slow disks.", err)
 		return r, nil
 	}
+
 	return r, err
 }
 
@@ -106,6 +116,7 @@ func (r *runner) command(f finished) string {
 	if f.Overrides != "" {
 		args += " --set '" + f.Overrides + "'"
 	}
+
 	return `make simulate ARGS="` + args + `"`
 }
 
@@ -123,13 +134,16 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	if err != nil {
 		return f, err
 	}
+
 	dir, err := replay.MakeTempDir()
 	if err != nil {
 		return f, err
 	}
 	defer os.RemoveAll(dir)
+
 	limited, cancel := context.WithTimeout(ctx, longestRun)
 	defer cancel()
+
 	cmd := replay.Command(limited, r.binary, "-test.run=^TestSeed$")
 	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage, replay.MemoryLimit(mostMemory))
 	cmd.Env = append(cmd.Env, plantSetting(run.Plant))
@@ -143,10 +157,13 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	if cmd.ProcessState.ExitCode() < 0 && limited.Err() == nil {
 		return f, fmt.Errorf("seed %d was ended from outside (%w); if memory is short, lower --jobs", run.Seed, err)
 	}
+
 	f.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-	if f.Result = resultOf(f.history); limited.Err() != nil {
+	f.Result = resultOf(f.history)
+	if limited.Err() != nil {
 		f.Result = plan.Result{Checker: "termination", Detail: fmt.Sprint("the seed did not end within ", longestRun)}
 	}
+
 	return f, nil
 }
 
@@ -177,6 +194,7 @@ func resultOf(history []byte) (result plan.Result) {
 	case bytes.Contains(history, []byte(replay.OutOfMemory)):
 		return plan.Result{Checker: "termination", Detail: replay.OutOfMemory}
 	}
+
 	return plan.Result{Checker: "panics", Detail: cmp.Or(string(crashLine.Find(history)), "the process has ended without a result")}
 }
 
@@ -186,11 +204,13 @@ func (r *runner) run(ctx context.Context, run plan.Run) (finished, error) {
 	if err != nil || !r.twice {
 		return first, err
 	}
+
 	second, err := r.runOnce(ctx, run)
 	if first.Trace != second.Trace {
 		first.Checker, first.Detail = "replay", fmt.Sprintf("two runs have the traces %s and %s", first.Trace, second.Trace)
 		first.history = append(first.history, second.history...)
 	}
+
 	return first, err
 }
 
@@ -200,6 +220,7 @@ func (r *runner) replay(ctx context.Context, run plan.Run) error {
 	if err == nil && f.failed() {
 		return fmt.Errorf("the checker %q fails: %s", f.Checker, f.Detail)
 	}
+
 	return err
 }
 
@@ -208,8 +229,10 @@ func (r *runner) announce(f finished, suffix string) error {
 	if f.Schedule != 0 { // A search may run a seed several times.
 		suffix = fmt.Sprint("-", f.Schedule, suffix)
 	}
+
 	file := filepath.Join(r.out, fmt.Sprint(f.Seed, suffix, ".txt"))
 	drawn, err := f.Draw()
 	progress("seed %d fails the checker %q: %.600s\n  plan:    %v\n  history: %s\n  replay:  %s", f.Seed, f.Checker, f.Detail, drawn, file, r.command(f))
+
 	return errors.Join(err, os.WriteFile(file, f.history, 0o644))
 }

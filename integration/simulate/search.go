@@ -28,10 +28,13 @@ type findings struct {
 func (r *runner) search(ctx context.Context, o options, endsAt func(finished) bool) (*findings, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	runs := &agenda{options: o, coverage: newPointCoverage()}
 	var next atomic.Uint64
 	var workers sync.WaitGroup
-	began, results, errs := time.Now(), make(chan finished), make([]error, o.jobs)
+	began := time.Now()
+	results := make(chan finished)
+	errs := make([]error, o.jobs)
 	isDue := func(i uint64) bool { return time.Since(began) < o.duration || o.duration == 0 && i < uint64(o.seeds) }
 	for job := range o.jobs {
 		workers.Go(func() {
@@ -40,21 +43,27 @@ func (r *runner) search(ctx context.Context, o options, endsAt func(finished) bo
 				if ctx.Err() != nil {
 					return
 				}
+
 				runs.coverage.add(f)
 				if err == nil && f.failed() {
 					err = r.announce(f, "")
 				}
-				if errs[job] = err; err != nil || f.failed() && endsAt(f) {
+
+				errs[job] = err
+				if err != nil || f.failed() && endsAt(f) {
 					cancel()
 				}
+
 				results <- f
 			}
 		})
 	}
+
 	go func() {
 		workers.Wait()
 		close(results)
 	}()
+
 	found := collect(results)
 	found.points = runs.coverage
 	return found, errors.Join(errs...)
@@ -62,22 +71,27 @@ func (r *runner) search(ctx context.Context, o options, endsAt func(finished) bo
 
 // collect sums up results until the channel is closed, and prints the progress.
 func collect(results <-chan finished) *findings {
-	sum, reported := &findings{counts: map[string]int{}}, time.Now()
+	sum := &findings{counts: map[string]int{}}
+	reported := time.Now()
 	for f := range results {
 		sum.seeds++
 		sum.cpu += f.cpu
+
 		for what, n := range f.Counts {
 			sum.counts[what] += n
 		}
+
 		if f.failed() {
 			f.history = nil
 			sum.failures = append(sum.failures, f)
 		}
+
 		if time.Since(reported) > 15*time.Second {
 			progress("%d seeds done, %d failed, %.1f CPU minutes", sum.seeds, len(sum.failures), sum.cpu.Minutes())
 			reported = time.Now()
 		}
 	}
+
 	return sum
 }
 
@@ -92,6 +106,7 @@ func (r *runner) searchAndReport(ctx context.Context, o options, results *report
 	if err != nil || found.seeds == 0 {
 		return cmp.Or(err, errors.New("no seed has run"))
 	}
+
 	reportCounts(found.counts, results)
 	found.points.report(points, results)
 	if o.cover {
@@ -99,19 +114,23 @@ func (r *runner) searchAndReport(ctx context.Context, o options, results *report
 			return err
 		}
 	}
+
 	if len(found.failures) > 0 {
 		if o.shrink && !o.keepGoing {
 			found.failures[0], err = r.shrinkAndAnnounce(ctx, found.failures[0])
 		}
+
 		failures := results.Section("failures", report.Row{"checker", "replay"})
 		for _, f := range found.failures {
 			failures.Rows = append(failures.Rows, report.Row{f.Checker, r.command(f)})
 		}
 	}
+
 	results.Figure("seeds", float64(found.seeds))
 	results.Figure("CPU minutes", found.cpu.Minutes())
 	results.Figure("seeds per CPU minute", float64(found.seeds)/found.cpu.Minutes())
 	results.Exactly("seeds that fail", len(found.failures), 0)
+
 	return err
 }
 
@@ -127,6 +146,7 @@ func reportCounts(counts map[string]int, results *report.Report) {
 		} else if prefix := kind + plan.OutcomeSeparator; kind != previous {
 			operations.Rows = append(operations.Rows, report.Row{kind, counts[prefix+"succeeded"], counts[prefix+"failed"], counts[prefix+"unknown"]})
 		}
+
 		previous = kind
 	}
 }

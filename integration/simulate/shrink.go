@@ -20,23 +20,28 @@ func shrink(failure finished, run func(plan.Run) (finished, error)) (finished, e
 	if err != nil {
 		return failure, err
 	}
+
 	names := slices.DeleteFunc(drawn.Shrinkable(), func(name string) bool { return name == "silos" && drawn[name] < plan.Simplest(name) })
 	for i, name := range names {
 		progress("shrinking, step %d of %d: %s=%d", i+1, len(names), name, plan.Simplest(name))
 		simpler := failure.Run
 		simpler.Overrides = strings.TrimSpace(fmt.Sprint(simpler.Overrides, " ", name, "=", plan.Simplest(name)))
+
 		for range schedulesPerStep {
 			f, err := run(simpler)
 			if err != nil {
 				return failure, err
 			}
+
 			if f.Checker == failure.Checker {
 				failure = f
 				break
 			}
+
 			simpler.Schedule++
 		}
 	}
+
 	return failure, nil
 }
 
@@ -45,8 +50,10 @@ func (r *runner) shrinkAndAnnounce(ctx context.Context, failure finished) (finis
 	if ctx.Err() != nil { // An interrupt keeps what was achieved.
 		err = nil
 	}
+
 	if err != nil || simplest.Run == failure.Run {
 		return simplest, err
 	}
+
 	return simplest, r.announce(simplest, "-shrunk")
 }

@@ -45,7 +45,8 @@ func TestSeedsReplay(t *testing.T) {
 	require.GreaterOrEqual(t, len(traces), 3, "most seeds pass, each with its own trace")
 
 	t.Run("the lack of a lease is noticed", func(t *testing.T) {
-		r.out, r.twice = t.TempDir(), false
+		r.out = t.TempDir()
+		r.twice = false
 		var results report.Report
 		require.NoError(t, r.testCheckers(t.Context(), options{run: plan.Run{Without: "lease"}, from: 1, jobs: 1}, &results))
 		require.True(t, results.Bars[0].OK, "%+v", results.Bars)
@@ -54,6 +55,7 @@ func TestSeedsReplay(t *testing.T) {
 
 func TestShrinkingKeepsWhatTheFailureNeeds(t *testing.T) {
 	t.Parallel()
+
 	run := func(run plan.Run) (finished, error) {
 		drawn, err := plan.Draw(run.Seed, run.Overrides)
 		f := finished{Run: run}
@@ -63,8 +65,10 @@ func TestShrinkingKeepsWhatTheFailureNeeds(t *testing.T) {
 		case drawn.On("cut") && drawn.Value("silos") > 3 && (int(run.Schedule)+len(run.Overrides))%3 == 0:
 			f.Checker = "levels"
 		}
+
 		return f, err
 	}
+
 	failure := finished{Run: plan.Run{Seed: 1, Overrides: "workloads=1 faults=0 cut=1 crash=1 silos=5"}, Result: plan.Result{Checker: "levels"}}
 	simplest, err := shrink(failure, run)
 	require.NoError(t, err)
@@ -89,7 +93,13 @@ func TestAProcessWithoutAResultHasFailed(t *testing.T) {
 
 func TestWrongOverridesAreRefused(t *testing.T) {
 	t.Parallel()
-	for overrides, want := range map[string]string{"silo=3": "there is no draw", "silos": "with a number", "silos=0": "at least 1", "keys=-1": "with a number", "theme=1": "there is no theme"} {
+	for overrides, want := range map[string]string{
+		"silo=3":  "there is no draw",
+		"silos":   "with a number",
+		"silos=0": "at least 1",
+		"keys=-1": "with a number",
+		"theme=1": "there is no theme",
+	} {
 		_, err := plan.Draw(1, overrides)
 		require.ErrorContains(t, err, want)
 	}
@@ -144,10 +154,12 @@ func TestThemesAddNoDraws(t *testing.T) {
 
 func TestOnlyAPositiveSeedIsReplayed(t *testing.T) {
 	t.Parallel()
+
 	var o options
 	for _, text := range []string{"0", "-1", "x", ""} {
 		require.ErrorContains(t, o.setSeed(text), "1 or more", text)
 	}
+
 	require.NoError(t, o.setSeed("58"))
 	require.EqualValues(t, 58, o.run.Seed)
 }
@@ -155,6 +167,7 @@ func TestOnlyAPositiveSeedIsReplayed(t *testing.T) {
 func TestEachSafetyCheckIsSteered(t *testing.T) {
 	t.Parallel()
 	require.ElementsMatch(t, faults.All, slices.Collect(maps.Keys(steering)))
+
 	for _, s := range steering {
 		_, err := plan.Draw(1, s.draws)
 		require.NoError(t, err)

@@ -48,6 +48,7 @@ func (r *runner) testCheckers(ctx context.Context, o options, results *report.Re
 		if o.run.Without != "" && o.run.Without != string(check) {
 			continue
 		}
+
 		progress("searching without the check %q", check)
 		draws := plainCluster + " " + steering[check].draws + " " + o.run.Overrides
 		isExpected := func(f finished) bool { return slices.Contains(strings.Fields(steering[check].checkers), f.Checker) }
@@ -57,9 +58,11 @@ func (r *runner) testCheckers(ctx context.Context, o options, results *report.Re
 		if err != nil || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}
+
 		noticed := slices.ContainsFunc(found.failures, isExpected)
 		results.Require(fmt.Sprintf("seeds until the lack of %q is noticed", check), float64(found.seeds), fmt.Sprint("<= ", switchSeeds), noticed)
 	}
+
 	return nil
 }
 

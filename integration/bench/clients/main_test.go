@@ -27,6 +27,7 @@ func TestHelp(t *testing.T) {
 
 func TestEverySiloIsMeasured(t *testing.T) {
 	t.Parallel()
+
 	r := &report.Run{Results: t.TempDir(), Progress: io.Discard}
 	p := plan{processes: 2, clients: 2, warm: time.Millisecond, load: time.Second, stay: 100 * time.Millisecond}
 	require.NoError(t, p.measure(t.Context(), r))

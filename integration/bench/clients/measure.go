@@ -37,13 +37,16 @@ func (p plan) measure(ctx context.Context, r *report.Run) (err error) {
 		last time.Duration
 	}{{"before", p.warm}, {"after", p.load}} {
 		r.Say("%d clients at a time come and go for %v", p.processes*p.clients, phase.last)
-		if all, err = p.visit(ctx, c.Join, phase.last, r.Progress); err != nil {
+		all, err = p.visit(ctx, c.Join, phase.last, r.Progress)
+		if err != nil {
 			return err
 		}
 		if err := backoff.Wait(ctx, p.settle); err != nil {
 			return err
 		}
-		if looks[i], err = look(ctx, c.Silos, r.Results, phase.name); err != nil {
+
+		looks[i], err = look(ctx, c.Silos, r.Results, phase.name)
+		if err != nil {
 			return err
 		}
 	}
@@ -54,16 +57,26 @@ func (p plan) measure(ctx context.Context, r *report.Run) (err error) {
 		Notes: []string{fmt.Sprintf("%d clients came, %d of them were killed; those that were not made %d calls, of which %d failed",
 			all.came, all.killed, all.calls, all.failed)},
 	}
+
 	for i, before := range looks[0] {
 		after := looks[1][i]
-		s.Rows = append(s.Rows, report.Row{i + 1, report.Number(before.process), report.Number(after.process), report.Number(before.heap), report.Number(after.heap)})
+		s.Rows = append(s.Rows, report.Row{
+			i + 1,
+			report.Number(before.process),
+			report.Number(after.process),
+			report.Number(before.heap),
+			report.Number(after.heap),
+		})
+
 		r.AtMost(fmt.Sprintf("silo %d: memory after / before", i+1), after.process/before.process, mostGrowth)
 		r.AtMost(fmt.Sprintf("silo %d: heap after / before", i+1), after.heap/before.heap, mostGrowth)
 	}
+
 	r.Sections = append(r.Sections, s)
 	r.Figure("clients that came", float64(all.came))
 	r.AtMost("clients that could not connect", float64(all.late), 0)
 	r.Figure("calls that failed, %", 100*float64(all.failed)/float64(max(all.calls, 1)))
+
 	return nil
 }
 
@@ -75,12 +88,16 @@ func look(ctx context.Context, all child.Silos, results, when string) (found []m
 		if err := s.AskJSON(ctx, profile, &bytes, child.StartWithin); err != nil {
 			return nil, err
 		}
+
 		m := memory{heap: bytes / (1 << 20)}
-		if m.process, _ = s.Memory(); m.process == 0 { // this system does not tell
+		m.process, _ = s.Memory()
+		if m.process == 0 { // this system does not tell
 			m.process = m.heap
 		}
+
 		found = append(found, m)
 	}
+
 	return found, nil
 }
 
@@ -88,7 +105,11 @@ func look(ctx context.Context, all child.Silos, results, when string) (found []m
 type tally struct{ came, killed, late, calls, failed int }
 
 func (t *tally) add(o tally) {
-	t.came, t.killed, t.late, t.calls, t.failed = t.came+o.came, t.killed+o.killed, t.late+o.late, t.calls+o.calls, t.failed+o.failed
+	t.came = t.came + o.came
+	t.killed = t.killed + o.killed
+	t.late = t.late + o.late
+	t.calls = t.calls + o.calls
+	t.failed = t.failed + o.failed
 }
 
 // visit has processes with clients come and go. Every second one is killed.
@@ -101,6 +122,7 @@ func (p plan) visit(ctx context.Context, join string, last time.Duration, stderr
 			if err := backoff.Wait(ctx, rand.N(2*p.stay)); err != nil { // not all at once
 				return err
 			}
+
 			for n := i; time.Now().Before(until); n++ {
 				t, err := p.one(ctx, join, until, n%2 == 0, stderr)
 				if err != nil {
@@ -108,13 +130,16 @@ func (p plan) visit(ctx context.Context, join string, last time.Duration, stderr
 				}
 				each[i].add(t)
 			}
+
 			return nil
 		})
 	}
+
 	err = all.Wait()
 	for _, t := range each {
 		sum.add(t)
 	}
+
 	return sum, err
 }
 
@@ -126,6 +151,7 @@ func (p plan) one(ctx context.Context, join string, until time.Time, kill bool, 
 		fmt.Fprintln(stderr, err)
 		return t, context.Cause(ctx)
 	}
+
 	t.came = p.clients
 	err = backoff.Wait(ctx, min(p.stay+rand.N(2*p.stay), time.Until(until)))
 	if kill || err != nil {
@@ -133,12 +159,15 @@ func (p plan) one(ctx context.Context, join string, until time.Time, kill bool, 
 		t.killed = p.clients
 		return t, err
 	}
+
 	line, err := c.Ask(ctx, "leave", child.StopWithin)
 	if err == nil {
 		var last string
-		if _, err = fmt.Sscanf(line, "%d %d %q", &t.calls, &t.failed, &last); t.failed > 0 {
+		_, err = fmt.Sscanf(line, "%d %d %q", &t.calls, &t.failed, &last)
+		if t.failed > 0 {
 			fmt.Fprintf(stderr, "%d calls of one process failed, the last with: %s\n", t.failed, last)
 		}
 	}
+
 	return t, errors.Join(err, c.Stop())
 }

@@ -39,6 +39,7 @@ func serveSilo(ctx context.Context, p *child.Parent) error {
 	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate") {
 		runtime.MemProfileRate = 0
 	}
+
 	c := silo.Config{Grains: bank.Grains(), Logger: p.Logger(slog.LevelError), HeapFloor: -1} // a floor would count as heap
 	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
 		p.Tell(s.Addr())
@@ -53,6 +54,7 @@ func serveClients(ctx context.Context, p *child.Parent) error {
 	if err != nil {
 		return err
 	}
+
 	c := cluster.Config{Silos: p.Args[0], Grains: bank.Shared(), Logger: p.Logger(slog.LevelError), HeapFloor: -1}
 	clients := make([]*cluster.Client, n)
 	if err := rig.Each(ctx, n, n, func(ctx context.Context, i int) (err error) {
@@ -61,6 +63,7 @@ func serveClients(ctx context.Context, p *child.Parent) error {
 	}); err != nil {
 		return err
 	}
+
 	p.Tell("connected")
 
 	var calls, failed atomic.Int64
@@ -78,6 +81,7 @@ func serveClients(ctx context.Context, p *child.Parent) error {
 					return
 				case <-time.After(rand.N(2 * time.Second)):
 				}
+
 				calls.Add(1)
 				if err := use(ctx, client); err != nil && ctx.Err() == nil {
 					failed.Add(1)
@@ -86,11 +90,13 @@ func serveClients(ctx context.Context, p *child.Parent) error {
 			}
 		})
 	}
+
 	_, _ = p.Hear(ctx) // they leave if the parent has gone, too
 	close(leave)
 	all.Wait()
 	err = child.Together(n, func(i int) error { return clients[i].Close() })
 	p.Tell(fmt.Sprintf("%d %d %q", calls.Load(), failed.Load(), last.Load()))
+
 	return err
 }
 
@@ -98,7 +104,9 @@ func serveClients(ctx context.Context, p *child.Parent) error {
 func use(ctx context.Context, c *cluster.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	a, b := account(rand.IntN(accounts)), account(rand.IntN(accounts))
+
+	a := account(rand.IntN(accounts))
+	b := account(rand.IntN(accounts))
 	switch rand.IntN(4) {
 	case 0:
 		_, err := bank.GetAccount(c, a).Balance(ctx)

@@ -44,7 +44,10 @@ func measureAdd[K comparable](ctx context.Context, keys []K, rounds, times int) 
 	if err != nil {
 		return a, err
 	}
-	a.bare, a.set = costs[0], costs[1]
+
+	a.bare = costs[0]
+	a.set = costs[1]
+
 	members, held := report.Held(func() map[K]struct{} {
 		m := map[K]struct{}{}
 		for _, k := range keys {
@@ -52,12 +55,14 @@ func measureAdd[K comparable](ctx context.Context, keys []K, rounds, times int) 
 		}
 		return m
 	})
+
 	a.bareHeld = held / float64(len(keys))
 	runtime.KeepAlive(members)
 	members = nil
 	s, held := report.Held(func() *crdt.Set[K] { return fillSet(keys) })
 	a.setHeld = held / float64(len(keys))
 	runtime.KeepAlive(s)
+
 	return a, nil
 }
 
@@ -71,11 +76,13 @@ func fillMap[K comparable](keys []K) map[K]uint64 {
 
 // fillSet adds keys one by one and drops each delta, as a replica would after sending it.
 func fillSet[K comparable](keys []K) *crdt.Set[K] {
-	s, m := crdt.NewSet[K](), &crdt.Minter{Actor: 1}
+	s := crdt.NewSet[K]()
+	m := &crdt.Minter{Actor: 1}
 	var delta *crdt.Set[K]
 	for _, k := range keys {
 		delta = s.Add(m, k)
 	}
+
 	runtime.KeepAlive(delta)
 	return s
 }

@@ -44,18 +44,24 @@ func measureJoin[K comparable](ctx context.Context, keys, fresh []K, rounds, joi
 		func() report.Cost { return insertTens(keys, fresh, builds) },
 		func() report.Cost { return set.tens(builds) },
 	)
-	if err = errors.Join(err, set.err); err != nil {
+
+	err = errors.Join(err, set.err)
+	if err != nil {
 		return j, err
 	}
-	j.bare, j.set = costs[0], costs[1]
+
+	j.bare = costs[0]
+	j.set = costs[1]
 	if len(keys) > 1e6 {
 		rounds = 1 // seconds each, and no bar is about it
 	}
+
 	naive := newNaiveJoin(keys, fresh)
 	costs, err = report.Alternate(ctx, rounds, func() report.Cost { return naive.full(max(1, 1e5/len(keys))) })
 	if err != nil {
 		return j, err
 	}
+
 	j.naive = costs[0]
 	j.steps = float64(set.steps) / batch
 	return j, nil
@@ -82,6 +88,7 @@ func insertTens[K comparable](keys, fresh []K, builds int) report.Cost {
 			w.End()
 		}
 	}
+
 	return w.Over(builds * len(fresh) / novelty)
 }
 
@@ -98,11 +105,13 @@ func (j *joining[K]) tens(builds int) report.Cost {
 	for range builds {
 		// The other replica adds a multiple of 256 keys. Its dots then fill whole blocks of the set's index at any size, which
 		// matters because a join takes one more step where a block ends.
-		half, other := len(j.keys)-len(j.keys)/2&^255, &crdt.Minter{Actor: 2}
+		half := len(j.keys) - len(j.keys)/2&^255
+		other := &crdt.Minter{Actor: 2}
 		s := fillSet(j.keys[:half])
 		for es := range slices.Chunk(j.keys[half:], novelty) {
 			s.Join(adding(other, es))
 		}
+
 		settled(s, len(j.keys))
 		steps := s.Steps()
 		for some := range slices.Chunk(j.fresh, batch*novelty) {
@@ -110,19 +119,23 @@ func (j *joining[K]) tens(builds int) report.Cost {
 			for es := range slices.Chunk(some, novelty) {
 				deltas = append(deltas, adding(other, es))
 			}
+
 			w.Begin()
 			for _, d := range deltas {
 				s.Join(d)
 			}
+
 			w.End()
 			if j.steps == 0 {
 				j.steps = s.Steps() - steps
 			}
 		}
+
 		if want := len(j.keys) + len(j.fresh); s.Len() != want {
 			j.err = fmt.Errorf("the set has %d elements after all joins, not %d", s.Len(), want)
 		}
 	}
+
 	return w.Over(builds * len(j.fresh) / novelty)
 }
 
@@ -157,11 +170,13 @@ func (s *naiveSet[K]) join(o *naiveSet[K]) {
 			delete(s.live, d)
 		}
 	}
+
 	for d, k := range o.live {
 		if d.Counter > s.seen[d.Actor] {
 			s.live[d] = k
 		}
 	}
+
 	for a, n := range o.seen {
 		s.seen[a] = max(s.seen[a], n)
 	}
@@ -187,11 +202,14 @@ func (j *naiveJoin[K]) full(times int) report.Cost {
 		w.Begin()
 		j.mine.join(j.theirs)
 		w.End()
+
 		for c := range j.mine.seen[2] {
 			delete(j.mine.live, crdt.Dot{Actor: 2, Counter: c + 1})
 		}
+
 		delete(j.mine.seen, 2)
 	}
+
 	return w.Over(times)
 }
 

@@ -70,31 +70,38 @@ func measureKind[K comparable](ctx context.Context, r *report.Run, p plan, kind 
 		for i := range keys {
 			keys[i] = key(uint64(i))
 		}
+
 		done := progress(r.Progress, "%s: add %d elements", kind, n)
 		a, err := measureAdd(ctx, keys[:n], p.rounds(n), max(1, p.adds/n))
 		if err != nil {
 			return err
 		}
+
 		adds.Rows = append(adds.Rows, a.row(n))
 		memory = append(memory, a.more())
 		done("%s, %s of a map insert", report.Nanos(a.set.Median(report.Time)), report.Number(a.ratio(report.Time)))
+
 		if n == p.bar {
 			r.AtMost(fmt.Sprintf("%s: add and its delta / insert into a bare map, %d elements", kind, n), a.ratio(report.Time), 2.5)
 			r.AtMost(fmt.Sprintf("%s: memory beyond map[K]struct{}, bytes an element, %d elements", kind, n), a.more(), 48)
 		}
+
 		done = progress(r.Progress, "%s: join ten into %d elements", kind, n)
 		j, err := measureJoin(ctx, keys[:n], keys[n:], p.rounds(n), p.joins)
 		if err != nil {
 			return err
 		}
+
 		joins.Rows = append(joins.Rows, j.row(n))
 		joined = append(joined, j)
 		done("%s, %s of ten map inserts", report.Nanos(j.set.Median(report.Time)), report.Number(j.ratio()))
 	}
+
 	least, most := p.sizes[0], p.sizes[len(p.sizes)-1]
 	r.AtMost(fmt.Sprintf("%s: memory beyond map[K]struct{}, bytes an element, the most at any size", kind), slices.Max(memory), 48)
 	small, large := &joined[0], &joined[len(joined)-1]
 	r.Require(fmt.Sprintf("%s: counted work of joining ten, %d elements / %d", kind, most, least), large.steps/small.steps, "= 1", large.steps == small.steps)
+
 	// The bar is that a join costs no more of a larger set, but for the caches, which are the map's as much: the
 	// quotient may not grow. That it falls is shown beside it; a join makes a novelty at any size, which weighs
 	// less where every insert, the map's too, waits for memory.

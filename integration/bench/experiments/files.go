@@ -23,14 +23,17 @@ func (p *plan) write(results []trial.Result) error {
 	if err != nil {
 		return err
 	}
+
 	chapters, err := drawAll(filepath.Join(p.out, "plots"), results, p.against)
 	if err != nil {
 		return err
 	}
+
 	page, err := reportHTML(chapters, len(p.against) > 0)
 	if err != nil {
 		return err
 	}
+
 	return replaceFile(filepath.Join(p.out, "report.html"), page)
 }
 
@@ -56,15 +59,20 @@ func readResults(file string) (results []trial.Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = json.Unmarshal(b, &results); err == nil && len(results) == 0 {
+
+	err = json.Unmarshal(b, &results)
+	if err == nil && len(results) == 0 {
 		err = errors.New("it has no runs")
 	}
+
 	for i := 0; err == nil && i < len(results); i++ {
 		err = results[i].Validate()
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a results.json of this command: %w", file, err)
 	}
+
 	return results, nil
 }
 
@@ -81,10 +89,12 @@ func resultsCSV(results []trial.Result) (runs, samples []byte) {
 			whole(r.Messages), whole(r.Bytes), whole(r.SyncBytes), whole(r.Changes), whole(r.Entries), whole(r.Least()),
 			fmt.Sprintf("%.4f", r.Overhead()), decimal(r.Formed), decimal(r.Converged), whole(r.Rounds), decimal(r.Detected),
 			whole(r.Memory), decimal(r.Outcome), decimal(r.Took), r.Failure})
+
 		for _, s := range r.Samples {
 			sampleRows = append(sampleRows, []string{r.Name(), decimal(s.At), decimal(s.Divergence), whole(s.Bytes)})
 		}
 	}
+
 	return csvOf(runRows), csvOf(sampleRows)
 }
 

@@ -38,31 +38,52 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags := flag.NewFlagSet("experiments", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	p := &plan{}
+
 	axes := []struct {
 		name, values, help string
 		set                func(s *trial.Setting, value string) error
 	}{
 		{"scenarios", "counter", "scenarios: " + strings.Join(trial.Scenarios, ", "),
-			func(s *trial.Setting, v string) error { s.Scenario = v; return nil }},
+			func(s *trial.Setting, v string) error {
+				s.Scenario = v
+				return nil
+			}},
 		{"nodes", "16,32,64", "numbers of nodes",
-			func(s *trial.Setting, v string) (err error) { s.Nodes, err = strconv.Atoi(v); return err }},
+			func(s *trial.Setting, v string) (err error) {
+				s.Nodes, err = strconv.Atoi(v)
+				return err
+			}},
 		{"memberships", "hyparview,client-server", "memberships: " + strings.Join(trial.Memberships, ", "),
-			func(s *trial.Setting, v string) error { s.Membership = v; return nil }},
+			func(s *trial.Setting, v string) error {
+				s.Membership = v
+				return nil
+			}},
 		{"sync", "tree", "what nodes send: tree (novelties over a spanning tree), flood (over all links), state (whole states)",
-			func(s *trial.Setting, v string) error { s.Sync = v; return nil }},
+			func(s *trial.Setting, v string) error {
+				s.Sync = v
+				return nil
+			}},
 		{"periods", "5s", "times between two synchronisations of a node", func(s *trial.Setting, v string) error {
 			d, err := time.ParseDuration(v)
 			s.Period = trial.Seconds(d.Seconds())
 			return err
 		}},
 		{"loss", "0", "shares of messages that the simulator loses, in per cent",
-			func(s *trial.Setting, v string) (err error) { s.Loss, err = strconv.ParseFloat(v, 64); return err }},
+			func(s *trial.Setting, v string) (err error) {
+				s.Loss, err = strconv.ParseFloat(v, 64)
+				return err
+			}},
 		{"seed", "1", "seeds",
-			func(s *trial.Setting, v string) (err error) { s.Seed, err = strconv.ParseUint(v, 10, 64); return err }},
+			func(s *trial.Setting, v string) (err error) {
+				s.Seed, err = strconv.ParseUint(v, 10, 64)
+				return err
+			}},
 	}
+
 	for i, a := range axes {
 		flags.StringVar(&axes[i].values, a.name, a.values, "`list` of "+a.help)
 	}
+
 	interval := flags.Duration("interval", 10*time.Second, "time between two updates of a node")
 	duration := flags.Duration("duration", 5*time.Minute, "how long nodes make updates")
 	processes := flags.Bool("processes", false, "run each node as a process on loopback, in real time")
@@ -77,6 +98,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 		flags.SetOutput(stderr)
 		flags.PrintDefaults()
 	}
+
 	if err != nil {
 		return nil, err
 	}
@@ -86,10 +108,12 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 
 	p.settings = []trial.Setting{{Interval: trial.Seconds(interval.Seconds()), Duration: trial.Seconds(duration.Seconds()), Processes: *processes}}
 	for _, a := range axes {
-		if p.settings, err = multiply(p.settings, a.values, a.set); err != nil {
+		p.settings, err = multiply(p.settings, a.values, a.set)
+		if err != nil {
 			return nil, fmt.Errorf("--%s: %w", a.name, err)
 		}
 	}
+
 	if *standard {
 		p.settings = trial.Standard()
 		flags.Visit(func(f *flag.Flag) {
@@ -97,20 +121,25 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 				err = fmt.Errorf("--standard has settings of its own: leave out --%s", f.Name)
 			}
 		})
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	for _, s := range p.settings {
 		if err := s.Validate(); err != nil {
 			return nil, err
 		}
 	}
+
 	if *against != "" {
-		if p.against, err = readResults(*against); err != nil {
+		p.against, err = readResults(*against)
+		if err != nil {
 			return nil, fmt.Errorf("--against: %w", err)
 		}
 	}
+
 	if slices.ContainsFunc(p.settings, isWine) {
 		p.wines, err = trial.LoadWines(*data)
 		switch {
@@ -121,6 +150,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return nil, fmt.Errorf("%w\nName its directory with --data", err)
 		}
 	}
+
 	return p, nil
 }
 
@@ -132,6 +162,7 @@ func multiply(settings []trial.Setting, list string, set func(*trial.Setting, st
 	if len(settings)*len(values) > maxRuns {
 		return nil, fmt.Errorf("the lists make more than %d runs: shorten them", maxRuns)
 	}
+
 	seen := map[trial.Setting]bool{}
 	for _, s := range settings {
 		for _, v := range values {
@@ -142,10 +173,12 @@ func multiply(settings []trial.Setting, list string, set func(*trial.Setting, st
 				}
 				return nil, fmt.Errorf("%q is not a time such as 500ms or 5s", v)
 			}
+
 			if !seen[s] {
 				seen[s], product = true, append(product, s)
 			}
 		}
 	}
+
 	return product, nil
 }

@@ -32,10 +32,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "experiments: %v\nRun it with --help for the flags.\n", err)
 		return report.ExitUsage
 	}
+
 	if err := plan.carryOut(ctx, stdout, stderr); err != nil {
 		fmt.Fprintf(stderr, "experiments: %v\n", err)
 		return report.ExitFailed
 	}
+
 	return report.ExitMeasured
 }
 
@@ -47,6 +49,7 @@ func (p *plan) carryOut(ctx context.Context, stdout, stderr io.Writer) error {
 	if err := p.write(results); err != nil {
 		return err
 	}
+
 	if p.json {
 		if _, err := stdout.Write(resultsJSON(results)); err != nil {
 			return err
@@ -54,11 +57,13 @@ func (p *plan) carryOut(ctx context.Context, stdout, stderr io.Writer) error {
 	} else {
 		printTable(stdout, summary(results, p.against))
 	}
+
 	fmt.Fprintf(stderr, "The report is %s. Plots, CSV and JSON are beside it.\n", filepath.Join(p.out, "report.html"))
 	for _, r := range results {
 		if r.Failure != "" {
 			err = errors.Join(err, fmt.Errorf("%s did not converge: %s", r.Name(), r.Failure))
 		}
 	}
+
 	return err
 }

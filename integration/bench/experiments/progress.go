@@ -36,6 +36,7 @@ func newProgress(out io.Writer, runs int) *progress {
 				mpb.AppendDecorators(decor.Any(func(decor.Statistics) string { return p.label.Load().(string) })))
 		}
 	}
+
 	return p
 }
 
@@ -67,6 +68,7 @@ func (p *progress) done(r trial.Result, kept bool) {
 	default:
 		fmt.Fprintf(p.out, "%s: done in %v\n", p.describe(r.Setting), r.Took)
 	}
+
 	p.finished++
 }
 

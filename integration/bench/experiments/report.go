@@ -22,11 +22,13 @@ func reportHTML(chapters []chapter, compared bool) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var b bytes.Buffer
 	err = t.Execute(&b, struct {
 		Chapters []chapter
 		Compared bool
 		Machine  string
 	}{chapters, compared, report.Machine()})
+
 	return b.Bytes(), err
 }

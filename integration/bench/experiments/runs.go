@@ -24,17 +24,21 @@ func (p *plan) runAll(ctx context.Context, stderr io.Writer) (results []trial.Re
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("%w: choose another directory with --out", err)
 	}
+
 	program, err := fingerprint()
 	if err != nil {
 		return nil, err
 	}
+
 	shown := newProgress(stderr, len(p.settings))
 	defer shown.end()
+
 	for _, s := range p.settings {
 		file, build := filepath.Join(dir, s.Name()+".json"), program
 		if isWine(s) {
 			build += fmt.Sprintf("+%x", p.wines.Hash())
 		}
+
 		var run saved
 		b, err := os.ReadFile(file)
 		kept := err == nil && json.Unmarshal(b, &run) == nil && run.Build == build && run.Result.Setting == s && run.Result.Failure == ""
@@ -46,14 +50,17 @@ func (p *plan) runAll(ctx context.Context, stderr io.Writer) (results []trial.Re
 			} else if err != nil {
 				return nil, fmt.Errorf("%s: %w", s.Name(), err)
 			}
+
 			run = saved{build, result}
 			if err := replaceFile(file, encode(run)); err != nil {
 				return nil, err
 			}
 		}
+
 		results = append(results, run.Result)
 		shown.done(run.Result, kept)
 	}
+
 	return results, nil
 }
 
@@ -63,6 +70,7 @@ func fingerprint() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	b, err := os.ReadFile(exe)
 	return fmt.Sprintf("%.8x", sha256.Sum256(b)), err
 }

@@ -45,6 +45,7 @@ func describe(s trial.Setting, runs []trial.Result) (variant, common string) {
 			shared = append(shared, word)
 		}
 	}
+
 	return strings.Join(own, ", "), strings.Join(shared, ", ")
 }
 
@@ -55,6 +56,7 @@ func size(bytes float64) string {
 		}
 		bytes /= 1000
 	}
+
 	return report.Number(bytes) + " GB"
 }
 
@@ -63,10 +65,12 @@ func change(now, before float64) string {
 	if now == before || before == 0 {
 		return ""
 	}
+
 	percent := 100 * (now/before - 1)
 	if math.Abs(percent) < 0.1 {
 		return fmt.Sprintf(" (%+.1g %%)", percent)
 	}
+
 	return fmt.Sprintf(" (%+.1f %%)", percent)
 }
 
@@ -79,6 +83,7 @@ func summary(results, earlier []trial.Result) [][]string {
 		if i := slices.IndexFunc(earlier, func(e trial.Result) bool { return e.Setting == r.Setting }); i >= 0 {
 			before = earlier[i]
 		}
+
 		variant, _ := describe(r.Setting, all)
 		rounds, outcome := fmt.Sprint(r.Rounds), ""
 		if r.Failure != "" {
@@ -86,15 +91,18 @@ func summary(results, earlier []trial.Result) [][]string {
 		} else if r.Rounds != before.Rounds {
 			rounds += fmt.Sprintf(" (%+d)", r.Rounds-before.Rounds)
 		}
+
 		if trial.Outcome(r.Scenario) != "" {
 			outcome = fmt.Sprintf("%.1f %%", r.Outcome)
 		}
+
 		rows = append(rows, []string{r.Scenario, variant, fmt.Sprint(r.Nodes),
 			fmt.Sprint(r.Messages) + change(float64(r.Messages), float64(before.Messages)),
 			size(float64(r.Bytes)) + change(float64(r.Bytes), float64(before.Bytes)),
 			fmt.Sprintf("%.2f", r.Overhead()) + change(r.Overhead(), before.Overhead()),
 			rounds, size(float64(r.Memory)), outcome})
 	}
+
 	return rows
 }
 
@@ -104,6 +112,7 @@ func printTable(w io.Writer, rows [][]string) {
 	t.SetStyle(table.StyleLight)
 	t.Style().Format.Header = text.FormatDefault
 	t.SuppressEmptyColumns()
+
 	var configs []table.ColumnConfig
 	for i, cells := range rows {
 		var row table.Row
@@ -113,12 +122,14 @@ func printTable(w io.Writer, rows [][]string) {
 				configs = append(configs, table.ColumnConfig{Number: column + 1, Align: text.AlignRight, AlignHeader: text.AlignRight})
 			}
 		}
+
 		if i == 0 {
 			t.AppendHeader(row)
 		} else {
 			t.AppendRow(row)
 		}
 	}
+
 	t.SetColumnConfigs(configs)
 	t.Render()
 }

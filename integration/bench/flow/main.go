@@ -35,6 +35,7 @@ func measure(ctx context.Context, r *report.Run, p plan) error {
 	for _, make := range subjects {
 		s := section(make(p.sizes[0]).name)
 		r.Sections = append(r.Sections, s)
+
 		for _, n := range p.sizes {
 			subject := make(n)
 			r.Say("%s, %d elements", subject.name, n)
@@ -42,20 +43,24 @@ func measure(ctx context.Context, r *report.Run, p plan) error {
 			if err != nil {
 				return fmt.Errorf("%s, %d elements: %w", subject.name, n, err)
 			}
+
 			s.Rows = append(s.Rows, res.row(n))
 			found[subject.name] = append(found[subject.name], res)
 		}
 	}
+
 	least, most := p.sizes[0], p.sizes[len(p.sizes)-1]
 	ends := func(name string) (small, large *result) { return found[name][0], found[name][len(p.sizes)-1] }
 	small, large := ends(chainName)
 	r.Beside(report.Inserts(2), fmt.Sprintf("%s, %d elements: a change", chainName, most), large.change.Median(report.Time), 1.3)
 	r.Require(fmt.Sprintf("%s: counted work of a change, %d elements / %d", chainName, most, least), large.steps/small.steps, "= 1", large.steps == small.steps)
 	r.AtMost(fmt.Sprintf("%s: time of a change / of an insert into a bare map, %d elements / %d", chainName, most, least), large.ratio()/small.ratio(), 2)
+
 	for _, name := range []string{joinName, productName} {
 		small, large := ends(name)
 		r.Require(fmt.Sprintf("%s: counted work of a change, %d elements / %d", name, most, least), large.steps/small.steps, "= 1", large.steps == small.steps)
 		r.AtMost(fmt.Sprintf("%s: counted work for each element that comes in or goes out, %d elements", name, most), large.stepsPerElement, 2)
 	}
+
 	return nil
 }

@@ -21,12 +21,15 @@ func TestHelp(t *testing.T) {
 
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
+
 	r := &report.Run{Progress: io.Discard}
 	require.NoError(t, measure(t.Context(), r, plan{[]int{1e3, 3e3}, 1, 2 * batch}))
 	require.Len(t, r.Sections, len(subjects))
+
 	for _, s := range r.Sections {
 		require.Len(t, s.Rows, 2)
 	}
+
 	require.Len(t, r.Bars, 7)
 	for _, at := range []int{1, 3, 4, 5, 6} {
 		require.Contains(t, r.Bars[at].Bar, "counted work")
@@ -42,19 +45,23 @@ func TestOperatorsAgreeWithTheRecomputation(t *testing.T) {
 		s := make(800)
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
+
 			run := s.fill()
 			require.NoError(t, run.err)
 			in := set{}
 			for i := range s.n {
 				in[uint64(i)] = struct{}{}
 			}
+
 			view := run.ops[len(run.ops)-1]
 			want := size(t, s.naive(in, s.other))
 			require.Equal(t, want, view.Len())
+
 			steps, elements := run.work()
 			s.changes(run, 2*batch)
 			require.NoError(t, run.err)
 			require.Equal(t, want, view.Len())
+
 			nowSteps, nowElements := run.work()
 			require.Greater(t, nowSteps, steps)
 			require.GreaterOrEqual(t, nowElements, elements+2*batch*int64(len(run.ops)), "no filter drops what is timed")
@@ -79,17 +86,20 @@ func size(t *testing.T, out any) int {
 	case []couple:
 		return len(out)
 	}
+
 	require.Fail(t, "not an output", "%T", out)
 	return 0
 }
 
 func TestCodecsRoundTrip(t *testing.T) {
 	t.Parallel()
+
 	roundTrip(t, codec, 1<<63+7)
 	roundTrip(t, signed, -3)
 	roundTrip(t, averages, flow.Average{Sum: -5, Count: 2})
 	_, err := averages.Decode([]byte{1, 2, 3})
 	require.Error(t, err)
+
 	_, err = averages.Decode(make([]byte, 15))
 	require.Error(t, err)
 }

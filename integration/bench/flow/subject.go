@@ -47,10 +47,12 @@ type running struct {
 func (r *running) apply(port int, batch []byte) {
 	for _, op := range r.ops {
 		var err error
-		if batch, err = op.Apply(port, batch); err != nil {
+		batch, err = op.Apply(port, batch)
+		if err != nil {
 			r.err = errors.Join(r.err, err)
 			return
 		}
+
 		port = 0
 	}
 }
@@ -62,25 +64,31 @@ func (r *running) work() (steps, elements int64) {
 		steps += w.Steps
 		elements += w.In + w.Out
 	}
+
 	return steps, elements
 }
 
 // fill makes the operators and gives them their elements.
 func (s *subject) fill() *running {
 	r := &running{}
-	if r.ops, r.err = s.chain(); r.err != nil {
+	r.ops, r.err = s.chain()
+	if r.err != nil {
 		return r
 	}
+
 	in := make([]uint64, s.n)
 	for i := range in {
 		in[i] = uint64(i)
 	}
+
 	for some := range slices.Chunk(s.other, 1000) {
 		r.apply(1, change(+1, some...))
 	}
+
 	for some := range slices.Chunk(in, 1000) {
 		r.apply(0, change(+1, some...))
 	}
+
 	return r
 }
 
@@ -111,20 +119,25 @@ func (s *subject) measure(ctx context.Context, p plan) (*result, error) {
 	if run.err != nil {
 		return nil, run.err
 	}
+
 	r.held = held / float64(s.n)
 	r.count(s, run)
 	in := map[uint64]struct{}{}
 	for i := range s.n {
 		in[uint64(i)] = struct{}{}
 	}
+
 	costs, err := report.Alternate(ctx, p.rounds,
 		func() report.Cost { return s.inserts(p.changes) },
 		func() report.Cost { return s.changes(run, p.changes) },
 		func() report.Cost { return report.Timed(1, func() { runtime.KeepAlive(s.naive(in, s.other)) }) },
 	)
-	if err = errors.Join(err, run.err); err != nil {
+
+	err = errors.Join(err, run.err)
+	if err != nil {
 		return nil, err
 	}
+
 	runtime.KeepAlive(run)
 	r.bare, r.change, r.naive = costs[0], costs[1], costs[2]
 	return r, nil
@@ -138,6 +151,7 @@ func (r *result) count(s *subject, run *running) {
 			run.apply(0, change(weight, s.fresh(i)))
 		}
 	}
+
 	nowSteps, nowElements := run.work()
 	r.steps = float64(nowSteps-steps) / (2 * batch)
 	r.stepsPerElement = float64(nowSteps-steps) / float64(nowElements-elements)
@@ -154,13 +168,16 @@ func (s *subject) changes(run *running, times int) report.Cost {
 			for i := range changes {
 				changes[i] = change(weight, s.fresh(at/2+i))
 			}
+
 			if at == 0 {
 				runtime.ReadMemStats(&before)
 			}
+
 			w.Begin()
 			for _, c := range changes {
 				run.apply(0, c)
 			}
+
 			w.End()
 			if at == 0 {
 				runtime.ReadMemStats(&after)
@@ -168,6 +185,7 @@ func (s *subject) changes(run *running, times int) report.Cost {
 			}
 		}
 	}
+
 	cost := w.Over(times)
 	cost.Allocs = float64(allocs) / (2 * batch)
 	return cost
@@ -184,20 +202,25 @@ func (s *subject) inserts(times int) report.Cost {
 		for i := range s.n {
 			m[uint64(i)] = 0
 		}
+
 		if s.n >= 1e5 {
 			runtime.GC()
 		}
+
 		fresh := make([]uint64, min(s.n/10, times))
 		for i := range fresh {
 			fresh[i] = s.fresh(i)
 		}
+
 		w.Begin()
 		for _, e := range fresh {
 			m[e] = 1
 		}
+
 		w.End()
 		done += len(fresh)
 	}
+
 	return w.Over(done)
 }
 
@@ -206,6 +229,7 @@ func section(name string) *report.Section {
 		Title:   name,
 		Columns: report.Row{"n", "map insert", "a change", "ratio", "allocs", "counted work", "B an element", "recomputation", "recomputation / change"},
 	}
+
 	if name == chainName {
 		s.Notes = []string{
 			"A change is one element that comes or goes, encoded, through all three operators. The map is a map[uint64]uint64 of n.",
@@ -213,6 +237,7 @@ func section(name string) *report.Section {
 			"A recomputation goes through all n elements in plain Go and makes the whole output anew.",
 		}
 	}
+
 	return s
 }
 

@@ -42,9 +42,11 @@ var (
 		Append: func(b []byte, a flow.Average) []byte { return signed.Append(signed.Append(b, a.Sum), a.Count) },
 		Decode: func(b []byte) (a flow.Average, err error) {
 			at := min(8, len(b))
-			if a.Sum, err = signed.Decode(b[:at]); err == nil {
+			a.Sum, err = signed.Decode(b[:at])
+			if err == nil {
 				a.Count, err = signed.Decode(b[at:])
 			}
+
 			return a, err
 		},
 	}
@@ -79,6 +81,7 @@ func graph(names []string, nodes ...flow.Bound) func() ([]*flow.Operator, error)
 		if err != nil {
 			return nil, err
 		}
+
 		var ops []*flow.Operator
 		for _, name := range names {
 			op, err := g.New(name)
@@ -87,6 +90,7 @@ func graph(names []string, nodes ...flow.Bound) func() ([]*flow.Operator, error)
 			}
 			ops = append(ops, op)
 		}
+
 		return ops, nil
 	}
 }
@@ -153,6 +157,7 @@ var subjects = []func(n int) subject{
 						put(e)
 					}
 				})
+
 				mapped := collected(kept, func(e uint64, put func(uint64)) { put(triple(e)) })
 				return sums(mapped, group, plus)
 			},
@@ -204,9 +209,11 @@ var subjects = []func(n int) subject{
 				}
 			})
 		}).beside(n)
+
 		for i := range n / 10 {
 			s.other = append(s.other, s.fresh(i)) // so that what comes to the left meets its like
 		}
+
 		return s
 	},
 	func(n int) subject {
@@ -239,6 +246,7 @@ var subjects = []func(n int) subject{
 				a := out[group(e)]
 				out[group(e)] = flow.Average{Sum: a.Sum + int64(e), Count: a.Count + 1}
 			}
+
 			return out
 		})
 	},
@@ -251,6 +259,7 @@ var subjects = []func(n int) subject{
 					out[group(e)] = e
 				}
 			}
+
 			return out
 		})
 	},
@@ -267,19 +276,22 @@ var subjects = []func(n int) subject{
 			for e := range in {
 				out[group(e)] = append(out[group(e)], e)
 			}
+
 			for g, es := range out {
 				slices.Sort(es)
 				out[g] = es[max(0, len(es)-10):]
 			}
+
 			return out
 		})
 	},
 	func(n int) subject {
 		group := by(n, foldGroup)
 		most := func(a, b uint64) uint64 { return max(a, b) }
-		return one(n, flow.FoldBy("fold by group, in a tree", inputs[0], group, func(e uint64) uint64 { return e }, most), entries, func(in set, _ []uint64) any {
-			return sums(in, group, most)
-		})
+		return one(n, flow.FoldBy("fold by group, in a tree", inputs[0], group, func(e uint64) uint64 { return e }, most),
+			entries, func(in set, _ []uint64) any {
+				return sums(in, group, most)
+			})
 	},
 	func(n int) subject {
 		key := by(n, joinGroup)
@@ -288,12 +300,14 @@ var subjects = []func(n int) subject{
 			for _, e := range other {
 				at[key(e)] = append(at[key(e)], e)
 			}
+
 			var out []couple
 			for e := range in {
 				for _, o := range at[key(e)] {
 					out = append(out, couple{A: e, B: o})
 				}
 			}
+
 			return out
 		}).beside(n)
 	},
@@ -305,6 +319,7 @@ var subjects = []func(n int) subject{
 					out = append(out, couple{A: e, B: o})
 				}
 			}
+
 			return out
 		}).beside(joinGroup)
 	},

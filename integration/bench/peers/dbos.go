@@ -34,22 +34,28 @@ func startDBOS(ctx context.Context, dir string) (system, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	w := &workflows{database: database.(*postgres)}
 	if err := w.launch(ctx); err != nil {
 		database.close()
 		return nil, err
 	}
+
 	return w, nil
 }
 
 func (w *workflows) launch(ctx context.Context) (err error) {
 	quiet := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
-	if w.engine, err = dbos.NewContext(ctx, dbos.Config{AppName: "errands", SystemDBPool: w.database.pool, Logger: quiet}); err != nil {
+	w.engine, err = dbos.NewContext(ctx, dbos.Config{AppName: "errands", SystemDBPool: w.database.pool, Logger: quiet})
+	if err != nil {
 		return err
 	}
-	if w.source, err = dbos.NewDataSource(w.engine, w.database.pool); err != nil {
+
+	w.source, err = dbos.NewDataSource(w.engine, w.database.pool)
+	if err != nil {
 		return err
 	}
+
 	dbos.RegisterWorkflow(w.engine, counting)
 	dbos.RegisterWorkflow(w.engine, w.paying)
 	return dbos.Launch(w.engine)
@@ -69,6 +75,7 @@ func (w *workflows) paying(ctx dbos.Context, e errand) (_ errand, err error) {
 			return e.Made + 1, err
 		})
 	}
+
 	return e, err
 }
 
@@ -81,14 +88,17 @@ func (w *workflows) buy(_ context.Context, way string, wallet, _ int) (int, erro
 		workflow = counting
 		w.counted.Add(1)
 	}
+
 	run, err := dbos.RunWorkflow(w.engine, workflow, errand{Accounts: [steps]int{wallet, rand.IntN(wallets), rand.IntN(wallets)}})
 	if err != nil {
 		return 1, err
 	}
+
 	e, err := run.GetResult()
 	if e.Made != steps {
 		err = errors.Join(err, fmt.Errorf("a run has made %d steps", e.Made))
 	}
+
 	return 1, err
 }
 

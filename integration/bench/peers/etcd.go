@@ -33,6 +33,7 @@ func startEtcd(ctx context.Context, dir string) (_ system, err error) {
 			e.close()
 		}
 	}()
+
 	var configs []*embed.Config
 	var founders []string
 	for i := range 3 {
@@ -42,30 +43,37 @@ func startEtcd(ctx context.Context, dir string) (_ system, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		c.ListenPeerUrls, c.AdvertisePeerUrls, c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{peer}, []url.URL{peer}, nil, nil
 		configs, founders = append(configs, c), append(founders, c.Name+"="+peer.String())
 	}
+
 	for _, c := range configs {
 		c.InitialCluster = strings.Join(founders, ",")
 		m, err := embed.StartEtcd(c)
 		if err != nil {
 			return nil, err
 		}
+
 		e.members = append(e.members, m)
 	}
+
 	for _, m := range e.members {
 		select {
 		case <-m.Server.ReadyNotify():
 		case <-time.After(15 * time.Second):
 			return nil, errors.New("etcd has elected no leader")
 		}
+
 		if m.Server.Leader() == m.Server.MemberID() {
 			e.client = v3client.New(m.Server)
 		}
 	}
+
 	if e.client == nil {
 		return nil, errors.New("etcd has changed its leader at the start")
 	}
+
 	return e, ctx.Err()
 }
 
@@ -88,9 +96,11 @@ func (e *etcd) buy(ctx context.Context, _ string, wallet, item int) (tries int, 
 			n, _ := strconv.Atoi(s.Get(key)) // 0 before the first
 			s.Put(key, strconv.Itoa(n+1))
 		}
+
 		s.Put(fmt.Sprint("order/", wallet, "/", rand.Uint64()), strconv.Itoa(item))
 		return nil
 	}, concurrency.WithAbortContext(ctx), concurrency.WithIsolation(concurrency.Serializable), concurrency.WithPrefetch(keys...))
+
 	return tries, err
 }
 
@@ -100,6 +110,7 @@ func (e *etcd) totals(ctx context.Context) (t totals, err error) {
 		if err != nil {
 			return t, err
 		}
+
 		for _, kv := range all.Kvs {
 			n, err := strconv.ParseInt(string(kv.Value), 10, 64)
 			if err != nil {
@@ -108,10 +119,12 @@ func (e *etcd) totals(ctx context.Context) (t totals, err error) {
 			*sum += n
 		}
 	}
+
 	orders, err := e.client.Get(ctx, "order/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil {
 		return t, err
 	}
+
 	t.ordered = orders.Count
 	return t, nil
 }
@@ -120,6 +133,7 @@ func (e *etcd) close() {
 	for _, m := range e.members {
 		m.Server.HardStop() // the last one would wait for a successor
 	}
+
 	for _, m := range e.members {
 		m.Close()
 	}

@@ -60,18 +60,23 @@ func main() {
 func run(ctx context.Context, args []string) error {
 	starts := map[string]func(context.Context, string) (system, error){"postgres": startPostgres, "quorum": startQuorum, "etcd": startEtcd, "dbos": startDBOS}
 	if len(args) == 4 && args[0] == "standby" {
-		starts[args[0]], args = withStandby(args[2], args[3]), args[:2]
+		starts[args[0]] = withStandby(args[2], args[3])
+		args = args[:2]
 	}
+
 	if len(args) != 2 || starts[args[0]] == nil {
 		return errors.New("usage: peers postgres|quorum|etcd|dbos DIR")
 	}
+
 	s, err := starts[args[0]](ctx, args[1])
 	if err != nil {
 		return err
 	}
 	defer s.close()
+
 	fmt.Println(s.version())
-	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	in := json.NewDecoder(os.Stdin)
+	out := json.NewEncoder(os.Stdout)
 	for bought, held := int64(0), wallets; ; {
 		var t turn
 		if err := in.Decode(&t); err == io.EOF {
@@ -79,22 +84,26 @@ func run(ctx context.Context, args []string) error {
 		} else if err != nil {
 			return err
 		}
+
 		if p, ok := s.(*postgres); ok && t.Wallets > held {
 			if err := p.addWallets(ctx, held, t.Wallets); err != nil {
 				return err
 			}
 			held = t.Wallets
 		}
+
 		if p, ok := s.(*postgres); ok && t.Connections > 0 {
 			if err := p.connect(ctx, t.Connections); err != nil {
 				return err
 			}
 		}
+
 		t.Wallets = held
 		r, err := t.run(ctx, s)
 		if err != nil {
 			return err
 		}
+
 		bought += int64(r.Commits)
 		if found, err := s.totals(ctx); err != nil || found != (totals{bought, bought, bought}) {
 			return errors.Join(err, fmt.Errorf("%d purchases were acknowledged, and the books say %+v", bought, found))
@@ -117,17 +126,22 @@ func (t turn) run(ctx context.Context, s system) (r result, err error) {
 				mu.Lock()
 				r.Tries, all, err = r.Tries+tries, append(all, time.Since(began)), errors.Join(err, failed)
 				mu.Unlock()
+
 				if failed != nil {
 					return
 				}
 			}
 		})
 	}
+
 	wg.Wait()
-	r.Took, r.Commits = time.Since(start), len(all)
+	r.Took = time.Since(start)
+	r.Commits = len(all)
 	slices.Sort(all)
+
 	for i, n := 0, min(kept, len(all)); i < n; i++ {
 		r.Latencies = append(r.Latencies, all[i*len(all)/n])
 	}
+
 	return r, err
 }

@@ -51,9 +51,12 @@ func startServer(ctx context.Context, dir, port string, args ...string) (_ *post
 			p.close()
 		}
 	}()
-	if p.sockets, err = os.MkdirTemp("", "pg"); err != nil { // a socket's path must be short
+
+	p.sockets, err = os.MkdirTemp("", "pg")
+	if err != nil { // a socket's path must be short
 		return nil, err
 	}
+
 	var as *syscall.SysProcAttr
 	if os.Getuid() == 0 {
 		as = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
@@ -63,26 +66,36 @@ func startServer(ctx context.Context, dir, port string, args ...string) (_ *post
 			}
 		}
 	}
+
 	data := filepath.Join(dir, "data")
 	initdb := exec.CommandContext(ctx, "initdb", "-D", data, "-A", "trust", "-U", "postgres", "--locale=C")
 	server := exec.Command("postgres", append([]string{"-D", data, "-k", p.sockets, "-p", port}, args...)...)
-	initdb.Dir, initdb.SysProcAttr, server.Dir, server.SysProcAttr = dir, as, dir, as
+	initdb.Dir = dir
+	initdb.SysProcAttr = as
+	server.Dir = dir
+	server.SysProcAttr = as
+
 	if said, err := initdb.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("initdb: %w: %s", err, said)
 	}
 	if err := server.Start(); err != nil {
 		return nil, err
 	}
+
 	p.server = server
-	if p.pool, err = pgxpool.New(ctx, "user=postgres pool_max_conns=32 pool_min_conns=32 port="+port+" host="+p.sockets); err != nil {
+	p.pool, err = pgxpool.New(ctx, "user=postgres pool_max_conns=32 pool_min_conns=32 port="+port+" host="+p.sockets)
+	if err != nil {
 		return nil, err
 	}
+
 	for began := time.Now(); p.pool.Ping(ctx) != nil && time.Since(began) < 15*time.Second; {
 		time.Sleep(50 * time.Millisecond)
 	}
+
 	if _, err := p.pool.Exec(ctx, schema); err != nil {
 		return nil, err
 	}
+
 	return p, p.pool.QueryRow(ctx, "select 'PostgreSQL ' || split_part(current_setting('server_version'), ' ', 1)").Scan(&p.name)
 }
 
@@ -94,12 +107,15 @@ func (p *postgres) connect(ctx context.Context, n int) error {
 	if config.MaxConns == int32(n) {
 		return nil
 	}
+
 	p.pool.Close()
-	config.MinConns, config.MaxConns = 0, int32(n)
+	config.MinConns = 0
+	config.MaxConns = int32(n)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return err
 	}
+
 	p.pool = pool
 	for range n {
 		c, err := pool.Acquire(ctx)
@@ -107,10 +123,12 @@ func (p *postgres) connect(ctx context.Context, n int) error {
 			return err
 		}
 		defer c.Release() // not before all are made
+
 		if _, err := c.Exec(ctx, "begin; select buy(i, i) from generate_series(0, 7) i; rollback"); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -125,6 +143,7 @@ func (p *postgres) addWallets(ctx context.Context, from, to int) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -135,6 +154,7 @@ func (p *postgres) buy(ctx context.Context, way string, wallet, item int) (int, 
 		_, err := p.pool.Exec(ctx, "select buy($1, $2)", wallet, item)
 		return 1, err
 	}
+
 	return 1, pgx.BeginFunc(ctx, p.pool, func(tx pgx.Tx) error {
 		var cost int64
 		if err := tx.QueryRow(ctx, "update items set stock = stock - 1 where id = $1 returning price", item).Scan(&cost); err != nil {
@@ -143,6 +163,7 @@ func (p *postgres) buy(ctx context.Context, way string, wallet, item int) (int, 
 		if _, err := tx.Exec(ctx, "update wallets set balance = balance - $2 where id = $1", wallet, cost); err != nil {
 			return err
 		}
+
 		_, err := tx.Exec(ctx, "insert into orders (wallet, item, price) values ($1, $2, $3)", wallet, item, cost)
 		return err
 	})
@@ -159,11 +180,13 @@ func (p *postgres) close() {
 	if p.pool != nil {
 		p.pool.Close()
 	}
+
 	for _, server := range append([]*exec.Cmd{p.server}, p.standbys...) {
 		if server != nil {
 			_ = server.Process.Signal(syscall.SIGINT)
 			_ = server.Wait()
 		}
 	}
+
 	_ = os.RemoveAll(p.sockets)
 }

@@ -20,10 +20,12 @@ func withStandby(port, relayed string) func(context.Context, string) (system, er
 		if err != nil {
 			return nil, err
 		}
+
 		if err := p.addStandbys(ctx, dir, 1, port, "host=127.0.0.1 port="+relayed); err != nil {
 			p.close()
 			return nil, err
 		}
+
 		return p, nil
 	}
 }
@@ -35,10 +37,12 @@ func startQuorum(ctx context.Context, dir string) (system, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := p.addStandbys(ctx, dir, 2, port, "host="+p.sockets+" port="+port); err != nil {
 		p.close()
 		return nil, err
 	}
+
 	return p, nil
 }
 
@@ -50,14 +54,17 @@ func (p *postgres) startStandby(ctx context.Context, data, port, primary string)
 	standby := exec.Command("postgres", "-D", data, "-k", p.sockets, "-p", strconv.Itoa(1+len(p.standbys)), "-c", "listen_addresses=", "-c", manyConnections,
 		"-c", "primary_conninfo=user=postgres "+primary)
 	for _, c := range []*exec.Cmd{backup, standby} {
-		c.Dir, c.SysProcAttr = p.server.Dir, p.server.SysProcAttr
+		c.Dir = p.server.Dir
+		c.SysProcAttr = p.server.SysProcAttr
 	}
+
 	if said, err := backup.CombinedOutput(); err != nil {
 		return fmt.Errorf("pg_basebackup: %w: %s", err, said)
 	}
 	if err := standby.Start(); err != nil {
 		return err
 	}
+
 	p.standbys = append(p.standbys, standby)
 	return nil
 }
@@ -69,11 +76,13 @@ func (p *postgres) addStandbys(ctx context.Context, dir string, n int, port, pri
 			return err
 		}
 	}
+
 	for _, statement := range []string{"alter system set synchronous_standby_names = 'ANY 1 (*)'", "select pg_reload_conf()"} {
 		if _, err := p.pool.Exec(ctx, statement); err != nil {
 			return err
 		}
 	}
+
 	for began := time.Now(); time.Since(began) < 15*time.Second; time.Sleep(50 * time.Millisecond) {
 		var follows bool
 		err := p.pool.QueryRow(ctx, "select count(*) = $1 from pg_stat_replication where sync_state = 'quorum'", n).Scan(&follows)
@@ -81,5 +90,6 @@ func (p *postgres) addStandbys(ctx context.Context, dir string, n int, port, pri
 			return err
 		}
 	}
+
 	return errors.New("the standbys have not become synchronous")
 }

@@ -26,18 +26,22 @@ func TestExactCounts(t *testing.T) {
 	if !*exact {
 		t.Skip("make test-sync runs it")
 	}
+
 	for name, measure := range map[string]func(*report.Report, bool, io.Writer) error{"published": synccount.Published, "bars": synccount.Bars} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			r := &report.Report{}
 			require.NoError(t, measure(r, false, io.Discard))
 			file := filepath.Join("testdata", name+".txt")
 			if *rewrite {
 				require.NoError(t, os.WriteFile(file, []byte(counts(r)), 0o600))
 			}
+
 			want, err := os.ReadFile(file)
 			require.NoError(t, err)
 			require.Equal(t, string(want), counts(r), "if the change is meant, run this test with -exact -rewrite")
+
 			for _, bar := range r.Bars {
 				require.True(t, bar.OK, "%+v", bar)
 			}
@@ -57,5 +61,6 @@ func counts(r *report.Report) string {
 			b.WriteString("|\n")
 		}
 	}
+
 	return b.String()
 }

@@ -36,27 +36,34 @@ func FlipByte(dir string, r *rand.Rand) (f Flip, err error) {
 	if err != nil {
 		return f, err
 	}
+
 	for _, i := range r.Perm(len(files)) {
 		b, err := os.ReadFile(files[i])
 		if err != nil {
 			return f, err
 		}
+
 		used := len(strings.TrimRight(string(b), "\x00"))
 		if used == 0 {
 			continue
 		}
+
 		f.At = r.Int64N(int64(used))
 		f.Was = b[f.At]
 		f.Is = f.Was ^ byte(1+r.IntN(255))
-		if f.File, err = filepath.Rel(dir, files[i]); err != nil {
+		f.File, err = filepath.Rel(dir, files[i])
+		if err != nil {
 			return f, err
 		}
+
 		out, err := os.OpenFile(files[i], os.O_WRONLY, 0)
 		if err != nil {
 			return f, err
 		}
+
 		_, err = out.WriteAt([]byte{f.Is}, f.At)
 		return f, errors.Join(err, out.Close())
 	}
+
 	return f, fmt.Errorf("nothing is stored in %s", dir)
 }

@@ -28,16 +28,20 @@ func Mount(dir string, cheap bool) (*Image, error) {
 	if cheap {
 		d.options += ",barrier=0"
 	}
+
 	if err := errors.Join(os.Mkdir(d.Dir, 0o700), os.WriteFile(d.file, nil, 0o600), os.Truncate(d.file, diskSize)); err != nil {
 		return nil, err
 	}
+
 	err := command("mkfs.ext4", "-q", "-F", d.file)
 	if err == nil {
 		err = d.mount()
 	}
+
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrNoImage, err), os.Remove(d.file), os.Remove(d.Dir))
 	}
+
 	return d, nil
 }
 

@@ -20,9 +20,11 @@ func (d *Image) Cut() error {
 		return err
 	}
 	defer f.Close()
+
 	how := uint32(ext4NoFlush)
 	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), ext4Shutdown, uintptr(unsafe.Pointer(&how))); errno != 0 {
 		return fmt.Errorf("shut %s down: %w", d.Dir, errno)
 	}
+
 	return nil
 }

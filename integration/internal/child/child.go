@@ -55,10 +55,13 @@ func SpawnCommand(ctx context.Context, command []string, args ...string) (*Proce
 	if err != nil {
 		return nil, err
 	}
-	if c.Ready, err = c.Hear(ctx, StartWithin); err != nil {
+
+	c.Ready, err = c.Hear(ctx, StartWithin)
+	if err != nil {
 		c.Kill()
 		return nil, fmt.Errorf("before it served: %w", err)
 	}
+
 	return c, nil
 }
 
@@ -80,6 +83,7 @@ func Start(o Options, args ...string) (_ *Process, err error) {
 		}
 		o.Command = []string{exe}
 	}
+
 	role := strings.Join(args[:min(2, len(args))], " ")
 	c := &Process{role: role, log: &tail{}, lines: make(chan string, 16), exited: make(chan struct{})} // more lines than any role prints
 	c.cmd = exec.Command(o.Command[0], slices.Concat(o.Command[1:], args)...)
@@ -88,9 +92,12 @@ func Start(o Options, args ...string) (_ *Process, err error) {
 	if o.Log != nil {
 		c.cmd.Stderr = o.Log
 	}
-	if c.stdin, err = c.cmd.StdinPipe(); err != nil {
+
+	c.stdin, err = c.cmd.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
+
 	stdout, err := c.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -98,18 +105,22 @@ func Start(o Options, args ...string) (_ *Process, err error) {
 	if err := c.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a process (%s): %w", role, err)
 	}
+
 	go func() {
 		lines := bufio.NewScanner(stdout)
 		lines.Buffer(nil, longestLine)
+
 		for lines.Scan() {
 			if o.Take == nil || !o.Take(lines.Bytes()) {
 				c.lines <- lines.Text()
 			}
 		}
+
 		_, _ = io.Copy(io.Discard, stdout) // its end is that of the process
 		c.err = c.cmd.Wait()
 		close(c.exited)
 	}()
+
 	return c, nil
 }
 
@@ -123,6 +134,7 @@ func (c *Process) Tell(line string) error {
 func (c *Process) Hear(ctx context.Context, within time.Duration) (string, error) {
 	limit := time.NewTimer(within)
 	defer limit.Stop()
+
 	select {
 	case line := <-c.lines:
 		return line, nil
@@ -132,6 +144,7 @@ func (c *Process) Hear(ctx context.Context, within time.Duration) (string, error
 			return line, nil
 		default:
 		}
+
 		return "", fmt.Errorf("process %s ended: %v\n%s", c.role, c.err, c.log)
 	case <-limit.C:
 		return "", fmt.Errorf("process %s said nothing for %v\n%s", c.role, within, c.log)
@@ -152,10 +165,12 @@ func (c *Process) AskJSON(ctx context.Context, request, answer any, within time.
 	if err != nil {
 		return err
 	}
+
 	line, err := c.Ask(ctx, string(b), within)
 	if err != nil {
 		return err
 	}
+
 	return json.Unmarshal([]byte(line), answer)
 }
 
@@ -164,6 +179,7 @@ func (c *Process) Stop() error {
 	c.stdin.Close()
 	limit := time.NewTimer(StopWithin)
 	defer limit.Stop()
+
 	select {
 	case <-c.exited:
 		if c.err != nil {
@@ -205,12 +221,14 @@ func (c *Process) CPU() (time.Duration, bool) {
 	if err != nil {
 		return 0, false
 	}
+
 	// Behind the name, which may hold anything and ends with the last parenthesis, fields 12 and 13 are
 	// the ticks in user and system mode (proc(5)); a tick is 10 ms on every Linux that Go runs on.
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	if len(fields) < 13 {
 		return 0, false
 	}
+
 	user, err1 := strconv.ParseInt(fields[11], 10, 64)
 	system, err2 := strconv.ParseInt(fields[12], 10, 64)
 	return time.Duration(user+system) * 10 * time.Millisecond, err1 == nil && err2 == nil
@@ -224,10 +242,12 @@ func (c *Process) Switches() (n int64, ok bool) {
 		for line := range strings.Lines(string(b)) { // "voluntary_ctxt_switches: 12", and the same with "non", see proc(5)
 			if _, count, is := strings.Cut(line, "voluntary_ctxt_switches:"); is {
 				more, err := strconv.ParseInt(strings.TrimSpace(count), 10, 64)
-				n, ok = n+more, err == nil
+				n = n + more
+				ok = err == nil
 			}
 		}
 	}
+
 	return n, ok
 }
 
@@ -238,6 +258,7 @@ func (c *Process) Memory() (now, most float64) {
 	if err != nil {
 		return 0, 0
 	}
+
 	for line := range strings.Lines(string(b)) { // "VmRSS:     1234 kB", see proc(5)
 		for name, to := range map[string]*float64{"VmRSS:": &now, "VmHWM:": &most} {
 			if fields := strings.Fields(line); len(fields) == 3 && fields[0] == name {
@@ -247,6 +268,7 @@ func (c *Process) Memory() (now, most float64) {
 			}
 		}
 	}
+
 	return now, most
 }
 
@@ -262,10 +284,12 @@ const tailSize, keptSize = 4 << 10, 256 << 10
 func (t *tail) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.end = append(t.end, b...)
 	if excess := len(t.end) - keptSize; excess > 0 {
 		t.end = append(t.end[:0], t.end[excess:]...)
 	}
+
 	return len(b), nil
 }
 

@@ -8,11 +8,13 @@ import (
 
 func TestTailKeepsTheEnd(t *testing.T) {
 	t.Parallel()
+
 	var l tail
 	for range 3 * tailSize / 10 {
 		_, err := l.Write([]byte("0123456789"))
 		require.NoError(t, err)
 	}
+
 	_, err := l.Write([]byte("end"))
 	require.NoError(t, err)
 	require.Len(t, l.String(), tailSize)
@@ -28,6 +30,7 @@ func TestTheLastLineOfAChildThatHasEndedIsHeard(t *testing.T) {
 		line, err := p.Hear(t.Context(), StartWithin)
 		require.NoError(t, err)
 		require.Equal(t, "last", line)
+
 		_, err = p.Ask(t.Context(), "more", StartWithin)
 		require.ErrorContains(t, err, "ended")
 	}
@@ -35,6 +38,7 @@ func TestTheLastLineOfAChildThatHasEndedIsHeard(t *testing.T) {
 
 func TestNoSiloIsLeftWhenOneFailsToStart(t *testing.T) {
 	t.Parallel()
+
 	scripts := []string{"echo ready; exec cat", "echo no disk >&2"}
 	started := make(Silos, len(scripts))
 	_, _, err := SpawnSilos(len(scripts), func(i int, _, _ string) (_ *Process, err error) {

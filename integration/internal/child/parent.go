@@ -38,17 +38,21 @@ func (all Roles) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 		fmt.Fprintf(stderr, "there is no role %q\n", append(args, "")[0])
 		return 1
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	p := &Parent{Args: args[1:], lines: make(chan string), stdout: stdout, stderr: stderr} // not buffered: each line waits for Hear
 	go func() {
 		defer cancel()
 		p.listen(ctx, stdin)
 	}()
+
 	if err := all[args[0]](ctx, p); err != nil {
 		fmt.Fprintln(stderr, args, err)
 		return 1
 	}
+
 	return 0
 }
 
@@ -62,6 +66,7 @@ type Parent struct {
 func (p *Parent) listen(ctx context.Context, stdin io.Reader) {
 	in := bufio.NewScanner(stdin)
 	in.Buffer(nil, longestLine)
+
 	for in.Scan() {
 		select {
 		case p.lines <- in.Text():
@@ -97,13 +102,16 @@ func Answer[Q, A any](ctx context.Context, p *Parent, do func(context.Context, Q
 		if err := json.Unmarshal([]byte(line), &request); err != nil {
 			return err
 		}
+
 		answer, err := do(ctx, request)
 		if err == nil {
 			err = json.NewEncoder(p.stdout).Encode(answer)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -23,6 +23,7 @@ func Run(ctx context.Context, dir, name string, args ...string) (Result, error) 
 	if err != nil {
 		return Result{}, fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, said)
 	}
+
 	return Result{string(said), c.ProcessState.UserTime() + c.ProcessState.SystemTime()}, nil
 }
 

@@ -20,7 +20,9 @@ func SpawnSilos(n int, spawn func(i int, addr, join string) (*Process, error)) (
 	if err != nil {
 		return nil, "", err
 	}
-	s, join := make(Silos, n), strings.Join(addrs, ",")
+
+	s := make(Silos, n)
+	join = strings.Join(addrs, ",")
 	if err := Together(len(s), func(i int) (err error) {
 		s[i], err = spawn(i, addrs[i], join)
 		return err
@@ -28,6 +30,7 @@ func SpawnSilos(n int, spawn func(i int, addr, join string) (*Process, error)) (
 		s.Kill()
 		return nil, "", err
 	}
+
 	return s, join, nil
 }
 
@@ -52,6 +55,7 @@ func Together(n int, do func(i int) error) error {
 	for i := range n {
 		all.Go(func() { errs[i] = do(i) })
 	}
+
 	all.Wait()
 	return errors.Join(errs...)
 }
@@ -66,5 +70,6 @@ func SiloAddrs(n int) ([]string, error) {
 		}
 		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	}
+
 	return addrs, nil
 }

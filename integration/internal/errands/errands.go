@@ -112,7 +112,11 @@ func (f *flag) Raise(ctx context.Context, way Way) error {
 		case ByVariable:
 			return Raised.At(f, f.Key()).Add(ctx, 1)
 		}
-		return f.height.Update(ctx, func(h *int64) error { *h++; return nil })
+
+		return f.height.Update(ctx, func(h *int64) error {
+			*h++
+			return nil
+		})
 	})
 }
 
@@ -142,9 +146,11 @@ func (l *lookout) Seen(ctx context.Context, way Way) (int64, error) {
 	case ByVariable:
 		return Raised.At(l, l.Key()).Value(ctx)
 	}
+
 	page, err := dataflow.In(l, Heights, l.Key()).Page(ctx, "", 1)
 	if len(page.Items) == 0 {
 		return 0, err
 	}
+
 	return page.Items[0].Value, err
 }

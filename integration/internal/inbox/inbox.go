@@ -97,9 +97,11 @@ func (i *inbox) Follow(ctx context.Context, after uint64, tip string) error {
 	if o := officeOf(i.Key()); o.Expired != nil {
 		tips = tips.OnExpired(func(context.Context, stream.Position) error { return o.Expired(i.Key()) })
 	}
+
 	if _, err := stream.Subscribe(i, tips, stream.Position(after), i.onTip); err != nil || tip == "" {
 		return err
 	}
+
 	return tips.Publish(ctx, tip)
 }
 

@@ -20,12 +20,14 @@ func (c *checker) cycles() {
 	if len(suspects) == 0 {
 		return
 	}
+
 	in := make([]bool, len(g.first)-1)
 	for _, group := range suspects {
 		for _, n := range group {
 			in[n] = true
 		}
 	}
+
 	var reported [][]edge
 	group := make([]int32, len(in)) // by node, from 1
 	id := int32(0)
@@ -33,12 +35,14 @@ func (c *checker) cycles() {
 		for _, k := range []kinds{of(ww), of(ww, wr), of(ww, wr, rw)} {
 			groups := g.components(k|order, in)
 			first := id + 1
+
 			for _, members := range groups {
 				id++
 				for _, n := range members {
 					group[n] = id
 				}
 			}
+
 			known := map[int32]bool{}
 			for _, cycle := range reported {
 				at := group[cycle[0].from]
@@ -46,10 +50,12 @@ func (c *checker) cycles() {
 					known[at] = true
 				}
 			}
+
 			for i, members := range groups {
 				if known[first+int32(i)] {
 					continue
 				}
+
 				s := &search{graph: g, kinds: k | order, group: group, id: first + int32(i)}
 				if cycle := s.smallest(members); cycle != nil {
 					reported = append(reported, cycle)
@@ -70,6 +76,7 @@ func (c *checker) tell(cycle []edge) {
 		txns = append(txns, e.from)
 		why = append(why, c.because(e))
 	}
+
 	class := G0
 	switch {
 	case has[rw] == 1:
@@ -79,12 +86,14 @@ func (c *checker) tell(cycle []edge) {
 	case has[wr] > 0:
 		class = G1c
 	}
+
 	switch {
 	case has[realtime] > 0:
 		class += Realtime
 	case has[process] > 0:
 		class += Process
 	}
+
 	c.report(class, txns, "each of %d transactions comes before the next, and the last before the first:\n  - %s", len(cycle), strings.Join(why, "\n  - "))
 }
 
@@ -98,13 +107,16 @@ func (c *checker) because(e edge) string {
 	case realtime:
 		return s + fmt.Sprintf("%d began %d ns after %d had returned", to, c.txns[e.to].Invoke-c.txns[e.from].Return, from)
 	}
-	value, list := c.elements[e.why].value, c.lists[c.elements[e.why].key].name
+
+	value := c.elements[e.why].value
+	list := c.lists[c.elements[e.why].key].name
 	switch e.kind {
 	case wr:
 		return s + fmt.Sprintf("%d read from %s the element %d, which %d appended", to, list, value, from)
 	case rw:
 		return s + fmt.Sprintf("%d read %s without the element %d, which %d appended", from, list, value, to)
 	}
+
 	return s + fmt.Sprintf("%d appended %d to %s behind what %d appended", to, value, list, from)
 }
 
@@ -146,6 +158,7 @@ func (s *search) smallest(members []int32) []edge {
 			return cycle
 		}
 	}
+
 	return s.among(txns, false)
 }
 
@@ -155,16 +168,20 @@ func (s *search) among(txns []int32, single bool) (best []edge) {
 	for _, most := range []int{2, 3, 4, 8, math.MaxInt} {
 		for _, t := range txns {
 			if cycle := s.from(t, most, single); cycle != nil {
-				best, most = cycle, len(cycle)-1
+				best = cycle
+				most = len(cycle) - 1
 			}
+
 			if most < 2 || s.steps > mostSteps && (best != nil || single) {
 				return best
 			}
 		}
+
 		if best != nil {
 			return best
 		}
 	}
+
 	return nil
 }
 
@@ -180,15 +197,18 @@ func (s *search) from(start int32, length int, single bool) []edge {
 		if depth >= length {
 			return nil
 		}
+
 		t := &txns[at.txn]
 		if s.kinds.has(realtime) && depth > 0 && (at.old || !single) && t.Outcome == Committed && t.Return < txns[start].Invoke {
 			return s.path(at, edge{from: at.txn, to: start, why: none, kind: realtime})
 		}
+
 		for _, e := range s.graph.from(at.txn) {
 			s.steps++
 			if e.kind == realtime || !s.kinds.has(e.kind) || s.group[e.to] != s.id {
 				continue
 			}
+
 			to := state{e.to, single && (at.old || e.kind == rw)}
 			switch {
 			case single && at.old && e.kind == rw:
@@ -196,15 +216,18 @@ func (s *search) from(start int32, length int, single bool) []edge {
 			case e.to == start && (to.old || !single):
 				return s.path(at, e)
 			}
+
 			s.reach(at, to, e, depth)
 			if e.kind != process { // which leads to all that came later, too
 				continue
 			}
+
 			for next := s.after[e.to]; next != none && s.group[next] == s.id; next = s.after[next] {
 				s.steps++
 				if _, ok := s.seen[state{next, to.old}]; ok && next != start {
 					break
 				}
+
 				further := edge{from: at.txn, to: next, why: none, kind: process}
 				if next == start {
 					if to.old || !single {
@@ -212,10 +235,12 @@ func (s *search) from(start int32, length int, single bool) []edge {
 					}
 					break
 				}
+
 				s.reach(at, state{next, to.old}, further, depth)
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -232,8 +257,10 @@ func (s *search) path(last state, closes edge) []edge {
 	for at := last; s.seen[at].depth > 0; at = s.seen[at].from {
 		cycle = append(cycle, s.seen[at].by)
 	}
+
 	slices.Reverse(cycle)
 	first := slices.MinFunc(cycle, func(a, b edge) int { return cmp.Compare(a.from, b.from) })
 	i := slices.Index(cycle, first)
+
 	return slices.Concat(cycle[i:], cycle[:i])
 }

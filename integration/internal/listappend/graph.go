@@ -61,6 +61,7 @@ func (c *checker) link() *graph {
 			byInvoke = append(byInvoke, int32(i))
 		}
 	}
+
 	slices.SortFunc(byInvoke, func(a, b int32) int { return cmp.Compare(c.txns[a].Invoke, c.txns[b].Invoke) })
 	edges := c.edges
 	last := map[int]int32{} // by process
@@ -73,10 +74,12 @@ func (c *checker) link() *graph {
 				g.after[before] = t
 			}
 		}
+
 		if c.txns[t].Outcome == Committed {
 			last[p] = t
 		}
 	}
+
 	byReturn := slices.DeleteFunc(slices.Clone(byInvoke), func(t int32) bool { return c.txns[t].Outcome != Committed })
 	slices.SortFunc(byReturn, func(a, b int32) int { return cmp.Compare(c.txns[a].Return, c.txns[b].Return) })
 	moment := func(i int) int32 { return int32(len(c.txns) + i) }
@@ -86,15 +89,18 @@ func (c *checker) link() *graph {
 			edges = append(edges, edge{from: moment(i - 1), to: moment(i), why: none, kind: realtime})
 		}
 	}
+
 	returned := 0
 	for _, t := range byInvoke {
 		for returned < len(byReturn) && c.txns[byReturn[returned]].Return < c.txns[t].Invoke {
 			returned++
 		}
+
 		if returned > 0 {
 			edges = append(edges, edge{from: moment(returned - 1), to: t, why: none, kind: realtime})
 		}
 	}
+
 	g.sort(edges, len(c.txns)+len(byReturn))
 	return g
 }
@@ -105,9 +111,11 @@ func (g *graph) sort(edges []edge, nodes int) {
 	for _, e := range edges {
 		g.first[e.from+1]++
 	}
+
 	for i := range nodes {
 		g.first[i+1] += g.first[i]
 	}
+
 	g.edges = make([]edge, len(edges))
 	at := slices.Clone(g.first)
 	for k := ww; k <= realtime; k++ {
@@ -141,16 +149,19 @@ func (g *graph) components(k kinds, in []bool) (all [][]int32) {
 		stack = append(stack, n)
 		path = append(path, frame{n, g.first[n]})
 	}
+
 	for root := range int32(nodes) {
 		if number[root] != unvisited || in != nil && !in[root] {
 			continue
 		}
+
 		enter(root)
 		for len(path) > 0 {
 			f := &path[len(path)-1]
 			if f.edge < g.first[f.node+1] {
 				e := g.edges[f.edge]
 				f.edge++
+
 				switch {
 				case !k.has(e.kind) || in != nil && !in[e.to]:
 				case number[e.to] == unvisited:
@@ -158,29 +169,37 @@ func (g *graph) components(k kinds, in []bool) (all [][]int32) {
 				case onStack[e.to]:
 					low[f.node] = min(low[f.node], number[e.to])
 				}
+
 				continue
 			}
+
 			n := f.node
 			path = path[:len(path)-1]
 			if len(path) > 0 {
 				above := path[len(path)-1].node
 				low[above] = min(low[above], low[n])
 			}
+
 			if low[n] != number[n] {
 				continue
 			}
+
 			i := len(stack) - 1
 			for stack[i] != n {
 				i--
 			}
+
 			if len(stack)-i > 1 {
 				all = append(all, slices.Clone(stack[i:]))
 			}
+
 			for _, m := range stack[i:] {
 				onStack[m] = false
 			}
+
 			stack = stack[:i]
 		}
 	}
+
 	return all
 }

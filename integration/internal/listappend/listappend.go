@@ -103,8 +103,10 @@ func Check(history []Txn) ([]Anomaly, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.order()
 	c.relate()
 	c.cycles()
+
 	return c.found, nil
 }

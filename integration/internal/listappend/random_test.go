@@ -29,6 +29,7 @@ func random(seed uint64, n int, of isolation) []Txn {
 	r := rand.New(rand.NewPCG(seed, uint64(of)))
 	lists := map[string][]int64{}
 	var past []map[string][]int64 // snapshots, of a serializable store that reads the past
+
 	generation := [hot]int{}
 	key := func() string {
 		k := r.IntN(hot)
@@ -36,26 +37,32 @@ func random(seed uint64, n int, of isolation) []Txn {
 		if len(lists[name]) >= full {
 			generation[k]++
 		}
+
 		return name
 	}
+
 	type running struct {
 		*Txn
 		left    int
 		view    map[string][]int64 // what it sees
 		written map[string][]int64 // what it has changed
 	}
+
 	var now, element int64
 	history := make([]Txn, 0, n)
 	var all [processes]*running
+
 	commit := func(t *running) bool {
 		for k := range t.written { // somebody else has changed it meanwhile
 			if of != lastWins && !slices.Equal(lists[k], t.view[k]) {
 				return false
 			}
 		}
+
 		maps.Copy(lists, t.written)
 		return true
 	}
+
 	for len(history) < n {
 		now++
 		p := r.IntN(processes)
@@ -65,6 +72,7 @@ func random(seed uint64, n int, of isolation) []Txn {
 			all[p] = &running{Txn: &history[len(history)-1], left: 1 + r.IntN(6), written: map[string][]int64{}}
 			continue
 		}
+
 		switch of {
 		case strict, serial: // all at one moment
 			t.view = lists
@@ -74,6 +82,7 @@ func random(seed uint64, n int, of isolation) []Txn {
 					k := key()
 					t.Steps = append(t.Steps, Step{Key: k, Read: t.view[k]})
 				}
+
 				t.left = 0
 			}
 		case snapshots, lastWins:
@@ -81,6 +90,7 @@ func random(seed uint64, n int, of isolation) []Txn {
 				t.view = maps.Clone(lists)
 			}
 		}
+
 		for t.left > 0 {
 			t.left--
 			k := key()
@@ -90,23 +100,28 @@ func random(seed uint64, n int, of isolation) []Txn {
 			} else if !changed {
 				list = t.view[k]
 			}
+
 			if r.IntN(2) == 0 {
 				t.Steps = append(t.Steps, Step{Key: k, Read: list})
 			} else {
 				element++
 				t.Steps = append(t.Steps, Step{Key: k, Append: element})
 				t.written[k] = append(slices.Clip(list), element)
+
 				if of == unguarded {
 					lists[k] = t.written[k]
 				}
 			}
+
 			if of > serial {
 				break // others come in between
 			}
 		}
+
 		if t.left > 0 {
 			continue
 		}
+
 		all[p] = nil
 		t.Outcome, t.Return = Committed, now
 		if r.IntN(10) == 0 {
@@ -115,6 +130,7 @@ func random(seed uint64, n int, of isolation) []Txn {
 				t.Outcome = Unknown
 			}
 		}
+
 		apply := t.Outcome == Committed || t.Outcome == Unknown && r.IntN(2) == 0
 		if of != unguarded && apply && !commit(t) {
 			t.Outcome = Aborted
@@ -123,11 +139,13 @@ func random(seed uint64, n int, of isolation) []Txn {
 			past = append(past, maps.Clone(lists))
 		}
 	}
+
 	for _, t := range all { // nobody knows what became of them
 		if t != nil {
 			t.Outcome = Unknown
 		}
 	}
+
 	return history
 }
 
@@ -137,12 +155,14 @@ func classes(all []Anomaly) (names []string) {
 			names = append(names, string(a.Class))
 		}
 	}
+
 	return names
 }
 
 // What a store promises is never said to be broken, and what it does not promise is found to be.
 func TestRandomHistories(t *testing.T) {
 	t.Parallel()
+
 	const seeds = 40
 	found := make([]map[string]int, isolations)
 	for of := range isolation(isolations) {
@@ -150,6 +170,7 @@ func TestRandomHistories(t *testing.T) {
 		for seed := range uint64(seeds) {
 			all, err := Check(random(seed, 300, of))
 			require.NoError(t, err)
+
 			for _, class := range classes(all) {
 				found[of][class]++
 				switch {
@@ -160,6 +181,7 @@ func TestRandomHistories(t *testing.T) {
 			}
 		}
 	}
+
 	require.NotEmpty(t, found[serial][string(GSingle+Realtime)])
 	require.Greater(t, found[snapshots][string(G2)], seeds/2)
 	require.Equal(t, seeds, found[lastWins][string(Lost)])

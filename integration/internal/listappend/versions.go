@@ -60,6 +60,7 @@ func (c *checker) report(class Class, txns []int32, format string, args ...any) 
 			a.Detail += "\n  " + c.txns[t].String()
 		}
 	}
+
 	c.found = append(c.found, a)
 }
 
@@ -68,12 +69,14 @@ func read(history []Txn) (*checker, error) {
 	if len(history) > math.MaxInt32/4 {
 		return nil, fmt.Errorf("%w: %d transactions are too many", ErrMalformed, len(history))
 	}
+
 	c := &checker{txns: history, keys: map[string]int32{}, byValue: make(map[place]int32, len(history)), happened: make([]bool, len(history))}
 	for i := range history {
 		t := &history[i]
 		if t.Outcome < Committed || t.Outcome > Unknown || t.Outcome == Committed && t.Return < t.Invoke {
 			return nil, fmt.Errorf("%w: transaction %d has no outcome, or returned before it began", ErrMalformed, t.ID)
 		}
+
 		c.happened[i] = t.Outcome == Committed
 		for n, s := range t.Steps {
 			k, ok := c.keys[s.Key]
@@ -82,13 +85,16 @@ func read(history []Txn) (*checker, error) {
 				c.keys[s.Key] = k
 				c.lists = append(c.lists, list{name: s.Key, reader: none, latest: none, unseen: [2]int32{none, none}})
 			}
+
 			l := &c.lists[k]
 			switch {
 			case s.Append != 0:
 				p := place{k, s.Append}
 				if by, twice := c.byValue[p]; twice {
-					return nil, fmt.Errorf("%w: transactions %d and %d both append %d to %s", ErrMalformed, history[c.elements[by].writer].ID, t.ID, s.Append, s.Key)
+					return nil, fmt.Errorf("%w: transactions %d and %d both append %d to %s",
+						ErrMalformed, history[c.elements[by].writer].ID, t.ID, s.Append, s.Key)
 				}
+
 				last := !slices.ContainsFunc(t.Steps[n+1:], func(later Step) bool { return later.Append != 0 && later.Key == s.Key })
 				c.byValue[p] = int32(len(c.elements))
 				l.appended = append(l.appended, int32(len(c.elements)))
@@ -97,12 +103,15 @@ func read(history []Txn) (*checker, error) {
 				if l.latest == none || t.Invoke > history[l.latest].Invoke {
 					l.latest = int32(i)
 				}
+
 				if l.reader == none || len(s.Read) > len(l.versions) {
-					l.versions, l.reader = s.Read, int32(i)
+					l.versions = s.Read
+					l.reader = int32(i)
 				}
 			}
 		}
 	}
+
 	return c, nil
 }
 
@@ -115,6 +124,7 @@ func (c *checker) order() {
 			l.writers[i] = c.observe(int32(k), l.versions[:i], value, l.reader)
 		}
 	}
+
 	for k := range c.lists { // once it is known of all lists who has committed
 		l := &c.lists[k]
 		for _, e := range l.appended {
@@ -133,16 +143,19 @@ func (c *checker) observe(k int32, before []int64, value int64, reader int32) in
 		c.report(Garbage, []int32{reader}, "%s has element %d, which nobody appended", c.lists[k].name, value)
 		return none
 	}
+
 	element := &c.elements[e]
 	if element.seen && slices.Contains(before, value) {
 		c.report(Duplicate, []int32{reader, element.writer}, "%s has element %d twice", c.lists[k].name, value)
 		return none
 	}
+
 	element.seen = true
 	if c.txns[element.writer].Outcome == Aborted {
 		c.report(G1a, []int32{reader, element.writer}, "%s has element %d, whose transaction was aborted", c.lists[k].name, value)
 		return none
 	}
+
 	c.happened[element.writer] = true
 	return e
 }
@@ -154,6 +167,7 @@ func (c *checker) miss(l *list, e int32) {
 		c.report(Lost, []int32{w, l.latest}, "transaction %d appended %d to %s and had committed when transaction %d began, which does not see it",
 			c.txns[w].ID, c.elements[e].value, l.name, c.txns[l.latest].ID)
 	}
+
 	first, second := &l.unseen[0], &l.unseen[1]
 	switch {
 	case *first == none || c.ends(w) < c.ends(c.elements[*first].writer):
@@ -192,12 +206,14 @@ func (c *checker) relate() {
 				last = e
 			}
 		}
+
 		for _, e := range l.appended {
 			if !c.elements[e].seen && c.happened[c.elements[e].writer] {
 				c.depend(ww, last, e)
 			}
 		}
 	}
+
 	for i := range c.txns {
 		if c.txns[i].Outcome == Committed {
 			c.reads(int32(i))
@@ -225,6 +241,7 @@ func (c *checker) reads(t int32) {
 		if s.Append != 0 {
 			continue
 		}
+
 		// What it has appended itself is at the end; before that stands what others wrote.
 		var own, earlier []int64
 		read := false
@@ -234,14 +251,18 @@ func (c *checker) reads(t int32) {
 			case before.Append != 0:
 				own = append(own, before.Append)
 			default:
-				earlier, read = before.Read, true
+				earlier = before.Read
+				read = true
 				own = own[:0:0]
 			}
 		}
+
 		if read { // then it must see that, and what it has appended since
 			if want := append(slices.Clip(earlier), own...); !slices.Equal(want, s.Read) {
-				c.report(Internal, []int32{t}, "transaction %d reads %s = %s where it must see %s, by what it read and appended before", c.txns[t].ID, s.Key, short(s.Read), short(want))
+				c.report(Internal, []int32{t}, "transaction %d reads %s = %s where it must see %s, by what it read and appended before",
+					c.txns[t].ID, s.Key, short(s.Read), short(want))
 			}
+
 			own = own[:0]
 			for _, before := range steps[:n] {
 				if before.Key == s.Key && before.Append != 0 {
@@ -249,12 +270,15 @@ func (c *checker) reads(t int32) {
 				}
 			}
 		} else if len(own) > len(s.Read) || !slices.Equal(own, s.Read[len(s.Read)-len(own):]) {
-			c.report(Internal, []int32{t}, "transaction %d reads %s = %s, which does not end with what it has appended before: %v", c.txns[t].ID, s.Key, short(s.Read), own)
+			c.report(Internal, []int32{t}, "transaction %d reads %s = %s, which does not end with what it has appended before: %v",
+				c.txns[t].ID, s.Key, short(s.Read), own)
 		}
+
 		theirs := s.Read
 		if n := len(theirs) - len(own); n >= 0 && slices.Equal(own, theirs[n:]) {
 			theirs = theirs[:n]
 		}
+
 		c.external(t, c.keys[s.Key], theirs)
 	}
 }
@@ -269,8 +293,10 @@ func (c *checker) external(t, k int32, read []int64) {
 				c.observe(k, read[:i], value, t)
 			}
 		}
+
 		return
 	}
+
 	if i := lastOf(l.writers[:len(read)]); i >= 0 {
 		e := l.writers[i]
 		from := &c.elements[e]
@@ -278,16 +304,20 @@ func (c *checker) external(t, k int32, read []int64) {
 		case from.writer == t:
 			c.report(Internal, []int32{t}, "transaction %d reads %d from %s before it appends that", c.txns[t].ID, from.value, l.name)
 		case !from.last && i == len(read)-1:
-			c.report(G1b, []int32{t, from.writer}, "transaction %d reads %s up to %d, and transaction %d, which appended that, appended more", c.txns[t].ID, l.name, from.value, c.txns[from.writer].ID)
+			c.report(G1b, []int32{t, from.writer}, "transaction %d reads %s up to %d, and transaction %d, which appended that, appended more",
+				c.txns[t].ID, l.name, from.value, c.txns[from.writer].ID)
 		}
+
 		c.edge(wr, from.writer, t, e)
 	}
+
 	for _, e := range l.writers[len(read):] {
 		if e != none {
 			c.edge(rw, t, c.elements[e].writer, e)
 			return
 		}
 	}
+
 	for _, e := range l.unseen {
 		if e != none {
 			c.edge(rw, t, c.elements[e].writer, e)
@@ -302,5 +332,6 @@ func lastOf(writers []int32) int {
 			return i
 		}
 	}
+
 	return -1
 }

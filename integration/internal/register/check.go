@@ -39,15 +39,19 @@ func CheckActivations(turns []Turn, taken map[Op]Life, began int64) (bad []Viola
 			if b.first.Start >= a.last.End {
 				continue
 			}
+
 			bad = append(bad, foundAt(b.first.Start,
-				"%s: %s was at work from %s to %s, %s from %s to %s; operation %d ran here from %s to %s and was taken, operation %d ran there from %s to %s and was taken",
+				"%s: %s was at work from %s to %s, %s from %s to %s; operation %d ran here from %s to %s and was taken, "+
+					"operation %d ran there from %s to %s and was taken",
 				key, a.life(), at(a.first.Start), at(a.last.End), b.life(), at(b.first.Start), at(b.last.End),
 				a.last.Op, at(a.last.Start), at(a.last.End), b.first.Op, at(b.first.Start), at(b.first.End)))
+
 			if a.last.End > b.last.End {
 				all[i] = a // which the next may overlap too
 			}
 		}
 	}
+
 	return bad
 }
 
@@ -58,16 +62,19 @@ func activePeriodsOf(turns []Turn, taken map[Op]Life) map[Key]map[Life]*activePe
 		if life, ok := taken[t.Op]; t.Kind != Touch || !t.Effective || !ok || life != t.Life {
 			continue
 		}
+
 		of := periods[t.Key]
 		if of == nil {
 			of = map[Life]*activePeriod{}
 			periods[t.Key] = of
 		}
+
 		s := of[t.Life]
 		if s == nil {
 			s = &activePeriod{t, t}
 			of[t.Life] = s
 		}
+
 		if t.Start < s.first.Start {
 			s.first = t
 		}
@@ -75,6 +82,7 @@ func activePeriodsOf(turns []Turn, taken map[Op]Life) map[Key]map[Life]*activePe
 			s.last = t
 		}
 	}
+
 	return periods
 }
 
@@ -82,16 +90,19 @@ func activePeriodsOf(turns []Turn, taken map[Op]Life) map[Key]map[Life]*activePe
 // newer activation, it must accept none from the older one, except as withoutAbandoned says.
 func CheckRelays(turns []Turn) (bad []Violation) {
 	type way struct{ from, to Key }
-	byWay, failed := map[way][]Turn{}, map[Op]Turn{}
+	byWay := map[way][]Turn{}
+	failed := map[Op]Turn{}
 	for _, t := range turns {
 		if t.Kind == Relay && !t.Effective {
 			failed[t.Op] = t
 		}
+
 		if t.Kind == Take && t.Effective {
 			w := way{t.From, t.Key}
 			byWay[w] = append(byWay[w], t)
 		}
 	}
+
 	for _, all := range byWay {
 		slices.SortStableFunc(all, func(a, b Turn) int { return cmp.Compare(a.Start, b.Start) })
 		all = withoutAbandoned(all, failed)
@@ -101,6 +112,7 @@ func CheckRelays(turns []Turn) (bad []Violation) {
 			if a.Of == b.Of {
 				continue
 			}
+
 			over[a.Of] = b
 			if by, again := over[b.Of]; again {
 				bad = append(bad, foundAt(b.Start, "%s: takes operation %d of %s, %s, after operation %d of its successor, %s",
@@ -109,6 +121,7 @@ func CheckRelays(turns []Turn) (bad []Violation) {
 			}
 		}
 	}
+
 	return bad
 }
 
@@ -123,7 +136,9 @@ func withoutAbandoned(takes []Turn, failed map[Op]Turn) (kept []Turn) {
 				continue
 			}
 		}
+
 		kept = append(kept, t)
 	}
+
 	return kept
 }

@@ -95,16 +95,19 @@ func (j *Journal) note(t Turn) {
 	if j == nil {
 		return
 	}
+
 	if j.sink != nil {
 		j.sink(t)
 		return
 	}
+
 	line, err := json.Marshal(t)
 	if err == nil {
 		j.mu.Lock()
 		_, err = j.file.Write(append(line, '\n'))
 		j.mu.Unlock()
 	}
+
 	if err != nil {
 		j.Failed(fmt.Errorf("the journal of silo %d: %w", j.silo, err))
 	}
@@ -117,6 +120,7 @@ func Turns(file string) ([]Turn, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	var all []Turn
 	for in := bufio.NewReader(f); ; {
 		line, err := in.ReadBytes('\n')
@@ -126,10 +130,12 @@ func Turns(file string) ([]Turn, error) {
 		case err != nil:
 			return nil, fmt.Errorf("read %s: %w", file, err)
 		}
+
 		var t Turn
 		if err := json.Unmarshal(line, &t); err != nil {
 			return nil, fmt.Errorf("%s, entry %d: %w", file, len(all)+1, err)
 		}
+
 		all = append(all, t)
 	}
 }

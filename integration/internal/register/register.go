@@ -81,25 +81,35 @@ func newRegister(j *Journal) *register { return &register{journal: j, life: j.ac
 func (r *register) noted(ctx context.Context, op Op, kind Kind, turn func() (Seen, error)) (Seen, error) {
 	t := Turn{Key: r.Key(), Op: op, Kind: kind, Life: r.life, Start: Now()}
 	seen, err := turn()
-	t.Seq, t.Wrote, t.Effective, t.End = seen.Seq, seen.Swapped, err == nil && wire.BlockOf(ctx) == nil, Now()
+	t.Seq = seen.Seq
+	t.Wrote = seen.Swapped
+	t.Effective = err == nil && wire.BlockOf(ctx) == nil
+	t.End = Now()
 	r.journal.note(t)
+
 	return seen, err
 }
 
-// change runs f on the state in an atomic block. f says whether it wrote.
+// change runs f on the state in an atomic block. f reports whether it wrote.
 func (r *register) change(ctx context.Context, kind Kind, f func(c *Cell) bool) (Seen, error) {
 	return txn.AtomicValue(ctx, r, func(ctx context.Context) (Seen, error) {
 		c, err := r.cell.Read(ctx)
 		if err != nil {
 			return Seen{}, err
 		}
+
 		r.journal.middle(kind)
 		before := c.Value
 		if !f(&c) {
 			return Seen{By: r.life, Value: before, Seq: c.Seq}, nil
 		}
+
 		c.Seq, c.By = c.Seq+1, r.life
-		err = r.cell.Update(ctx, func(to *Cell) error { *to = c; return nil })
+		err = r.cell.Update(ctx, func(to *Cell) error {
+			*to = c
+			return nil
+		})
+
 		return Seen{By: r.life, Value: before, Seq: c.Seq, Swapped: true}, err
 	})
 }
@@ -112,7 +122,11 @@ func (r *register) Read(ctx context.Context, op Op) (Seen, error) {
 
 func (r *register) Write(ctx context.Context, op Op) (Seen, error) {
 	return r.noted(ctx, op, Write, func() (Seen, error) {
-		seen, err := r.change(ctx, Write, func(c *Cell) bool { c.Value = int64(op); return true })
+		seen, err := r.change(ctx, Write, func(c *Cell) bool {
+			c.Value = int64(op)
+			return true
+		})
+
 		seen.Value = int64(op)
 		return seen, err
 	})

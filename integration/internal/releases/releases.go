@@ -30,7 +30,7 @@ const (
 // Earlier are the commits of the releases before it. Their silos have to stop before one of this build starts.
 var Earlier = []string{"ea1da76", "2d1121a", "811117a", "2c29b50"}
 
-// Wanted says whether tests may build releases, which takes minutes. If not, they skip with [NotWanted].
+// Wanted reports whether tests may build releases, which takes minutes. If not, they skip with [NotWanted].
 func Wanted() bool { return os.Getenv("MARTINELLI_RELEASES") == "1" }
 
 // NotWanted is why a test that builds a release is skipped.
@@ -64,9 +64,11 @@ func Checkout(ctx context.Context, commit, program, dir string) error {
 	if exec.CommandContext(ctx, "git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run() != nil {
 		return fmt.Errorf("%s: %w", commit, ErrNoHistory)
 	}
+
 	archive := exec.CommandContext(ctx, "git", "-C", root, "archive", "--format=tar", commit)
 	unpack := exec.CommandContext(ctx, "tar", "-C", dir, "-x")
-	if unpack.Stdin, err = archive.StdoutPipe(); err != nil {
+	unpack.Stdin, err = archive.StdoutPipe()
+	if err != nil {
 		return err
 	}
 	if err := errors.Join(unpack.Start(), archive.Run(), unpack.Wait()); err != nil {
@@ -75,11 +77,13 @@ func Checkout(ctx context.Context, commit, program, dir string) error {
 	if err := os.RemoveAll(filepath.Join(dir, program)); err != nil {
 		return err
 	}
+
 	for _, part := range []string{"theatre", "cmd"} {
 		if err := copyGo(filepath.Join(root, program, part), filepath.Join(dir, program, part)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -87,14 +91,17 @@ func copyGo(from, to string) error {
 	if err := os.MkdirAll(to, 0o755); err != nil {
 		return err
 	}
+
 	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
+
 		b, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
+
 		return os.WriteFile(filepath.Join(to, e.Name()), b, 0o644)
 	})
 }
@@ -116,10 +123,12 @@ func Build(ctx context.Context, commit string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	program, err := hash(filepath.Join(root, Program(rolling)))
 	if err != nil {
 		return "", err
 	}
+
 	return build(ctx, commit, "./"+Program(rolling)+"/cmd", "theatre", fmt.Sprintf("-%x", program[:6]))
 }
 
@@ -130,9 +139,12 @@ func Sample(ctx context.Context, commit, pkg, dir string) (released, current str
 	if err != nil {
 		return "", "", err
 	}
-	if released, err = build(ctx, commit, pkg, path.Base(pkg), ""); err != nil {
+
+	released, err = build(ctx, commit, pkg, path.Base(pkg), "")
+	if err != nil {
 		return "", "", err
 	}
+
 	current = filepath.Join(dir, path.Base(pkg))
 	return released, current, child.Build(ctx, root, pkg, current, raceFlags()...)
 }
@@ -231,20 +243,25 @@ func build(ctx context.Context, commit, pkg, name, variant string) (string, erro
 	if err != nil {
 		return "", err
 	}
+
 	exe := filepath.Join(folder, fmt.Sprintf("%s-%s-%s-%s%s", name, commit, runtime.GOOS, runtime.GOARCH, variant)) + strings.Join(raceFlags(), "")
 	if _, err := os.Stat(exe); err == nil {
 		return exe, nil
 	}
+
 	source, err := os.MkdirTemp(folder, "release")
 	if err != nil {
 		return "", err
 	}
-	if err = Checkout(ctx, commit, Program(rolling), source); err == nil {
+
+	err = Checkout(ctx, commit, Program(rolling), source)
+	if err == nil {
 		err = child.Build(ctx, source, pkg, name, raceFlags()...)
 	}
 	if err == nil {
 		err = os.Rename(filepath.Join(source, name), exe) // whole at once, for who builds at the same time
 	}
+
 	return exe, errors.Join(err, os.RemoveAll(source))
 }
 
@@ -255,12 +272,14 @@ func Regenerated(ctx context.Context, dir string) (exe string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	// grainc needs a package of the module. The compiler then sees that one in the place of the program.
 	scratch, err := os.MkdirTemp(filepath.Join(root, filepath.Dir(Program(rolling))), "scratch-")
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+
 	program := filepath.Join(root, Program(rolling), "theatre")
 	if err := copyGo(program, scratch); err != nil {
 		return "", err
@@ -268,28 +287,35 @@ func Regenerated(ctx context.Context, dir string) (exe string, err error) {
 	if _, err := child.Run(ctx, scratch, "go", "tool", "grainc", "."); err != nil {
 		return "", err
 	}
+
 	files, err := filepath.Glob(filepath.Join(scratch, "grain_gen*.go"))
 	if err != nil {
 		return "", err
 	}
+
 	replace := map[string]string{}
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			return "", err
 		}
+
 		// Errors travel with the path of their package.
 		b = bytes.ReplaceAll(b, []byte(filepath.Base(scratch)), fmt.Appendf(nil, "format%d/theatre", rolling))
 		if err := os.WriteFile(file, b, 0o644); err != nil {
 			return "", err
 		}
+
 		replace[filepath.Join(program, filepath.Base(file))] = file
 	}
-	overlay, exe := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "theatre")
+
+	overlay := filepath.Join(dir, "overlay.json")
+	exe = filepath.Join(dir, "theatre")
 	b, err := json.Marshal(map[string]any{"Replace": replace})
 	if err := errors.Join(err, os.WriteFile(overlay, b, 0o644)); err != nil {
 		return "", err
 	}
+
 	return exe, child.Build(ctx, root, "./"+Program(rolling)+"/cmd", exe, append(raceFlags(), "-overlay", overlay)...)
 }
 
@@ -300,9 +326,11 @@ func hash(dir string) (sum [sha256.Size]byte, err error) {
 		if err != nil || filepath.Ext(path) != ".go" {
 			return err
 		}
+
 		b, err := os.ReadFile(path)
 		fmt.Fprintf(all, "%s %d\n%s", e.Name(), len(b), b)
 		return err
 	})
+
 	return [sha256.Size]byte(all.Sum(nil)), err
 }

@@ -25,6 +25,7 @@ func (r *Report) Beside(bare Bare, name string, nanos, most float64) {
 		r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %s: %w", name, bare.name, err))
 		return
 	}
+
 	r.AtMost(name+" ÷ "+bare.name, nanos/unit, most)
 	r.Bars[len(r.Bars)-1].Times = Nanos(nanos) + " ÷ " + Nanos(unit)
 }
@@ -37,6 +38,7 @@ func typical(do func() error) (nanos float64, err error) {
 		err = do()
 		took = append(took, float64(time.Since(began)))
 	}
+
 	return max(Median(took), 1), err // some clocks are coarse
 }
 
@@ -52,6 +54,7 @@ func Inserts(exponent int) Bare {
 			}
 			return nil
 		})
+
 		return nanos / batch * math.Pow10(exponent), err
 	}}
 }
@@ -63,11 +66,13 @@ func Fsync(dir string) Bare {
 		if err != nil {
 			return 0, err
 		}
+
 		record := make([]byte, 150)
 		nanos, err := typical(func() error {
 			_, err := file.Write(record)
 			return errors.Join(err, file.Sync())
 		})
+
 		return nanos, errors.Join(err, file.Close(), os.Remove(file.Name()))
 	}}
 }
@@ -80,15 +85,18 @@ func RoundTrip(size int) Bare {
 			return 0, err
 		}
 		defer listener.Close()
+
 		near, err := net.Dial("tcp", listener.Addr().String())
 		if err != nil {
 			return 0, err
 		}
 		defer near.Close()
+
 		far, err := listener.Accept()
 		if err != nil {
 			return 0, err
 		}
+
 		go answer(far, size)
 		b := make([]byte, size)
 		return typical(func() error {
@@ -104,9 +112,11 @@ func RoundTrip(size int) Bare {
 // answer is the far end of RoundTrip, until the near one closes.
 func answer(c net.Conn, size int) {
 	defer c.Close()
+
 	b := make([]byte, size)
 	for err := error(nil); err == nil; {
-		if _, err = io.ReadFull(c, b); err == nil {
+		_, err = io.ReadFull(c, b)
+		if err == nil {
 			_, err = c.Write(b[:1])
 		}
 	}

@@ -70,27 +70,34 @@ func (r *Run) Measure(ctx context.Context, parts ...Part) {
 		if err == nil {
 			continue
 		}
+
 		r.Failures = append(r.Failures, fmt.Errorf("%s is not measured: %w", cmp.Or(p.Name, "it"), err))
 		if p.Name == "" || ctx.Err() != nil {
 			break
 		}
 	}
+
 	for _, f := range r.cleanups {
 		f()
 	}
 }
 
 func (r *Run) measure(ctx context.Context, p Part) (err error) {
-	if r.Root, err = ModuleRoot(); err != nil {
+	r.Root, err = ModuleRoot()
+	if err != nil {
 		return err
 	}
-	if r.Dir, err = os.MkdirTemp("", "bench"); err != nil {
+
+	r.Dir, err = os.MkdirTemp("", "bench")
+	if err != nil {
 		return err
 	}
+
 	if p.Name != "" {
 		r.Say("measuring %s", p.Name)
 	}
 	defer debug.FreeOSMemory() // the next part does not pay for this one's garbage
+
 	return errors.Join(p.Measure(ctx), os.RemoveAll(r.Dir))
 }
 
@@ -102,6 +109,7 @@ func (b Benchmark) Run(ctx context.Context, args []string, stdout, stderr io.Wri
 			c.Parts = append(c.Parts, p.Name)
 		}
 	}
+
 	c.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *Report {
 		r := &Run{Short: short, Only: c.Parts, Progress: stderr, Results: results}
 		r.Environment = Machine()
@@ -111,11 +119,14 @@ func (b Benchmark) Run(ctx context.Context, args []string, stdout, stderr io.Wri
 		if len(r.Only) > 0 {
 			r.Environment += "; parts: " + strings.Join(r.Only, ", ")
 		}
+
 		r.Measure(ctx, slices.DeleteFunc(b.Parts(r), func(p Part) bool {
 			return p.Measure == nil || p.Name != "" && !slices.Contains(r.Only, p.Name)
 		})...)
+
 		return &r.Report
 	}
+
 	return c.Run(ctx, args, stdout, stderr)
 }
 
@@ -140,6 +151,7 @@ func (all Program) Run(ctx context.Context, args []string, stdin io.Reader, stdo
 		}
 		return roles.Run(ctx, args[1:], stdin, stdout, stderr)
 	}
+
 	first := all[0]
 	for _, b := range all[1:] {
 		if len(args) > 0 && b.Name == first.Name+" "+args[0] {
@@ -147,5 +159,6 @@ func (all Program) Run(ctx context.Context, args []string, stdin io.Reader, stdo
 		}
 		first.About += fmt.Sprintf("\n  %-20s %s", b.Name, b.About)
 	}
+
 	return first.Run(ctx, args, stdout, stderr)
 }

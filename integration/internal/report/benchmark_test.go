@@ -30,12 +30,15 @@ func TestWhichPartsAreMeasured(t *testing.T) {
 		step := func(r *Run, name string) func(context.Context) error {
 			return func(context.Context) error {
 				require.DirExists(t, r.Dir)
-				if ran = append(ran, name); name == c.fails {
+				ran = append(ran, name)
+				if name == c.fails {
 					return errors.New("no disk")
 				}
+
 				return nil
 			}
 		}
+
 		program := Program{
 			{Name: "some", Results: "some.json", Parts: func(r *Run) []Part { return []Part{{Measure: step(r, "usual")}} }},
 			{Name: "some other", Results: "some.json", Parts: func(r *Run) []Part {
@@ -43,6 +46,7 @@ func TestWhichPartsAreMeasured(t *testing.T) {
 				return []Part{{Measure: step(r, "prepare")}, {"a", step(r, "a")}, {"b", step(r, "b")}, {Name: "choice"}}
 			}},
 		}
+
 		var stderr bytes.Buffer
 		require.Equal(t, c.code, program.Run(t.Context(), strings.Fields(c.args), nil, io.Discard, &stderr), "%+v", c)
 		require.Equal(t, c.ran, strings.Join(ran, " "), "%+v", c)

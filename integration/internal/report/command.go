@@ -42,6 +42,7 @@ func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writ
 		fmt.Fprintf(stderr, "usage: go run ./integration/%s [flags]\n\n%s\n", c.Name, c.About)
 		flags.PrintDefaults()
 	}
+
 	short := flags.Bool("short", false, "a few seconds: to see that it works; its figures mean little")
 	asJSON := flags.Bool("json", false, "print the rows as JSON instead of tables")
 	if all := c.Parts; len(all) > 0 {
@@ -53,9 +54,11 @@ func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writ
 			return nil
 		})
 	}
+
 	if c.Flags != nil {
 		c.Flags(flags)
 	}
+
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return ExitMeasured
@@ -66,6 +69,7 @@ func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writ
 		flags.Usage()
 		return ExitUsage
 	}
+
 	return c.Report(ctx, *short, *asJSON, stdout, stderr)
 }
 
@@ -76,26 +80,32 @@ func (c *Command) Report(ctx context.Context, short, asJSON bool, stdout, stderr
 		fmt.Fprintf(stderr, "%s: %v\n", c.Name, err)
 		return ExitFailed
 	}
+
 	results := filepath.Join(root, "integration", "results")
 	if err := os.MkdirAll(results, 0o755); err != nil {
 		fmt.Fprintf(stderr, "%s: %v\n", c.Name, err)
 		return ExitFailed
 	}
+
 	r := c.Measure(ctx, short, results, stderr)
 	if err := r.Write(filepath.Join(results, c.Results)); err != nil {
 		r.Failures = append(r.Failures, err)
 	}
+
 	if asJSON {
 		r.PrintJSON(stdout)
 	} else {
 		r.Print(stdout)
 	}
+
 	for _, err := range r.Failures {
 		fmt.Fprintf(stderr, "%s: %v\n", c.Name, err)
 	}
+
 	if len(r.Failures) > 0 {
 		return ExitFailed
 	}
+
 	return ExitMeasured
 }
 
@@ -110,6 +120,7 @@ func ModuleRoot() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	for dir := start; ; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
 			return dir, nil

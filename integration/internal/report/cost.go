@@ -95,6 +95,7 @@ func Ratio(all, others Costs, figure func(Cost) float64) float64 {
 			values[i] = figure(all[i]) / of
 		}
 	}
+
 	return Median(values)
 }
 
@@ -111,6 +112,7 @@ func Alternate(ctx context.Context, rounds int, rivals ...func() Cost) ([]Costs,
 			all[i] = append(all[i], rivals[i]())
 		}
 	}
+
 	return all, nil
 }
 
@@ -138,11 +140,13 @@ func ProfileHeap(file string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	runtime.GC()
 	runtime.GC() // the second empties pools
 	err = errors.Join(pprof.Lookup("heap").WriteTo(f, 0), f.Close())
 	debug.FreeOSMemory()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
+
 	return int64(m.HeapAlloc), err
 }

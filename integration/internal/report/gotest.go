@@ -25,11 +25,13 @@ func (r *Run) GoTest(ctx context.Context, dir string, args ...string) (map[strin
 		if json.Unmarshal([]byte(line), &e) != nil {
 			e.Output = line
 		}
+
 		said.WriteString(e.Output)
 		switch {
 		case e.Action == "attr":
 			var err error
-			if figures[e.Key], err = strconv.ParseFloat(e.Value, 64); err != nil {
+			figures[e.Key], err = strconv.ParseFloat(e.Value, 64)
+			if err != nil {
 				return nil, err
 			}
 		case e.Action == "skip":
@@ -38,8 +40,10 @@ func (r *Run) GoTest(ctx context.Context, dir string, args ...string) (map[strin
 			figures["elapsed"] = e.Elapsed
 		}
 	}
+
 	if failed != nil {
 		return nil, fmt.Errorf("tests of %s: %w\n%s", dir, failed, &said)
 	}
+
 	return figures, nil
 }

@@ -81,6 +81,7 @@ func significant(v float64) float64 {
 	if math.Abs(v) >= 100 {
 		return math.Round(v)
 	}
+
 	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'g', 3, 64), 64) // what was just formatted parses
 	return v
 }
@@ -93,10 +94,12 @@ func (r *Report) Print(w io.Writer) {
 		t.AppendRows(s.Rows)
 		fmt.Fprintf(w, "\n%s\n", s.Title)
 		t.Render()
+
 		for _, note := range s.Notes {
 			fmt.Fprintln(w, "  "+note)
 		}
 	}
+
 	t := newTable(w, Row{"bar", "value", "required", "ok"})
 	missed, open := 0, 0
 	for _, b := range r.Bars {
@@ -105,16 +108,20 @@ func (r *Report) Print(w io.Writer) {
 			ok = "NO"
 			missed++
 		}
+
 		if b.Required == None {
 			open++
 		}
 		if b.Times != "" {
 			b.Bar += " (" + b.Times + ")"
 		}
+
 		t.AppendRow(Row{b.Bar, Number(b.Value), b.Required, ok})
 	}
+
 	fmt.Fprintln(w)
 	t.Render()
+
 	switch {
 	case len(r.Failures) > 0:
 		fmt.Fprintf(w, "sections that could not be measured: %d\n", len(r.Failures))
@@ -134,10 +141,12 @@ func newTable(w io.Writer, columns Row) table.Writer {
 	t.SetStyle(table.StyleLight)
 	t.Style().Format.Header = text.FormatDefault
 	t.AppendHeader(columns)
+
 	var configs []table.ColumnConfig
 	for i := 2; i <= len(columns); i++ {
 		configs = append(configs, table.ColumnConfig{Number: i, Align: text.AlignRight, AlignHeader: text.AlignRight})
 	}
+
 	t.SetColumnConfigs(configs)
 	return t
 }
@@ -148,12 +157,14 @@ func (r *Report) Document() []byte {
 	if rows == nil {
 		rows = []Bar{}
 	}
+
 	b, err := json.MarshalIndent(struct {
 		Rows []Bar `json:"rows"`
 	}{rows}, "", "  ")
 	if err != nil {
 		panic(err) // strings, booleans and finite numbers are encodable
 	}
+
 	return append(b, '\n')
 }
 

@@ -25,18 +25,21 @@ func TestMedian(t *testing.T) {
 
 func TestReport(t *testing.T) {
 	t.Parallel()
+
 	r := &Report{Environment: "here"}
 	require.JSONEq(t, `{"rows":[]}`, string(r.Document()))
 	r.Figure("faster", 0.12345)
 	r.Require("right", 0, None, false)
 	r.AtMost("small enough", 2.0004, 2)
 	r.AtMost("smaller", 2, 2)
+
 	require.JSONEq(t, `{"rows":[
 		{"bar":"faster","value":0.123,"required":"–","ok":true},
 		{"bar":"right","value":0,"required":"–","ok":false},
 		{"bar":"small enough","value":2,"required":"<= 2","ok":false},
 		{"bar":"smaller","value":2,"required":"<= 2","ok":true}
 	]}`, string(r.Document()))
+
 	var out bytes.Buffer
 	r.Print(&out)
 	require.Contains(t, out.String(), "here")
@@ -106,6 +109,7 @@ func TestCommandOutsideOfAModule(t *testing.T) {
 
 func TestRivalsTakeTurns(t *testing.T) {
 	t.Parallel()
+
 	var turns string
 	turn := func(name string, cost float64) func() Cost {
 		return func() Cost {
@@ -113,6 +117,7 @@ func TestRivalsTakeTurns(t *testing.T) {
 			return Cost{Time: cost}
 		}
 	}
+
 	all, err := Alternate(t.Context(), 3, turn("a", 1), turn("b", 4))
 	require.NoError(t, err)
 	require.Equal(t, "abbaab", turns)
@@ -136,14 +141,17 @@ func TestStopwatchLeavesOutWhatItDoesNotTime(t *testing.T) {
 			time.Sleep(time.Microsecond)
 			w.End()
 		}
+
 		require.Equal(t, 1000.0, w.Over(3).Time)
 	})
+
 	var kept []*[64]byte
 	c := Timed(100, func() {
 		for range 100 {
 			kept = append(kept, new([64]byte))
 		}
 	})
+
 	require.Len(t, kept, 100)
 	require.InDelta(t, 1.1, c.Allocs, 0.3, "one each, and those of the slice")
 }

@@ -32,6 +32,7 @@ func Start(ctx context.Context, n int, base silo.Config) (*Cluster, error) {
 		c.Kill()
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -66,13 +67,16 @@ func configure(base silo.Config, addrs []string) *Cluster {
 		} else {
 			config.Advertise = addr
 		}
+
 		if base.DataDir == "" {
 			config.Memory = silo.NewMemory()
 		} else {
 			config.DataDir = dataDir(base.DataDir, i)
 		}
+
 		c.Configs = append(c.Configs, config)
 	}
+
 	return c
 }
 
@@ -96,6 +100,7 @@ func (c *Cluster) Stop(ctx context.Context, some ...int) error {
 		if s == nil {
 			return nil
 		}
+
 		c.Silos[some[n]] = nil
 		return s.Stop(ctx)
 	})
@@ -112,6 +117,7 @@ func (c *Cluster) Close() error {
 func (c *Cluster) Kill(some ...int) {
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	for _, i := range c.orAll(some) {
 		if c.Network != nil && c.Silos[i] != nil {
 			c.Network.Kill(c.Configs[i].Advertise)
@@ -126,14 +132,17 @@ func (c *Cluster) orAll(some []int) []int {
 			some = append(some, i)
 		}
 	}
+
 	return some
 }
 
 // Connect returns a client, which the caller closes. The rig sets the fields Silos, Network and Logger.
 func (c *Cluster) Connect(ctx context.Context, config cluster.Config) (*cluster.Client, error) {
-	config.Silos, config.Logger = c.Configs[0].Join, c.Configs[0].Logger
+	config.Silos = c.Configs[0].Join
+	config.Logger = c.Configs[0].Logger
 	if c.Network == nil {
 		return cluster.Connect(ctx, config)
 	}
+
 	return c.Network.Connect(ctx, config)
 }

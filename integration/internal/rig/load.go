@@ -20,9 +20,11 @@ func Each(ctx context.Context, n, atOnce int, do func(ctx context.Context, i int
 					return err
 				}
 			}
+
 			return context.Cause(ctx)
 		})
 	}
+
 	return all.Wait()
 }
 
@@ -34,5 +36,6 @@ func Flush(ctx context.Context, n *edge.Node) error {
 	if refused := n.Refused(); len(refused) > 0 {
 		return refused[0]
 	}
+
 	return nil
 }

@@ -48,15 +48,18 @@ type Processes struct {
 // It leaves nothing behind if it fails.
 func Spawn(ctx context.Context, n int, parent string, launch Launch) (_ *Processes, err error) {
 	p := &Processes{launch: launch}
-	if p.Dir, err = os.MkdirTemp(parent, "data-"); err != nil {
+	p.Dir, err = os.MkdirTemp(parent, "data-")
+	if err != nil {
 		return nil, err
 	}
+
 	p.Silos, p.Join, err = child.SpawnSilos(n, func(i int, addr, join string) (*child.Process, error) {
 		return launch(ctx, addr, join, dataDir(p.Dir, i))
 	})
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(p.Dir))
 	}
+
 	return p, nil
 }
 
@@ -87,6 +90,7 @@ func (p *Processes) CPU() (sum time.Duration, known bool) {
 		}
 		sum += used
 	}
+
 	return sum, true
 }
 

@@ -76,9 +76,11 @@ func TestAProcessKeepsItsDataAndReportsItsErrors(t *testing.T) {
 
 func TestAFailedSpawnLeavesNothing(t *testing.T) {
 	t.Parallel()
+
 	parent := t.TempDir()
 	_, err := Spawn(t.Context(), 2, parent, Role("bakery"))
 	require.ErrorContains(t, err, `no role "bakery"`)
+
 	left, err := os.ReadDir(parent)
 	require.NoError(t, err)
 	require.Empty(t, left)

@@ -21,27 +21,34 @@ func Serve(ctx context.Context, p *child.Parent, c silo.Config, begin func(conte
 	if len(p.Args) < 3 {
 		return errors.New("a silo takes Listen, Join and DataDir")
 	}
+
 	c.Listen, c.Advertise, _ = strings.Cut(p.Args[0], " ")
-	c.Join, c.DataDir = p.Args[1], p.Args[2]
+	c.Join = p.Args[1]
+	c.DataDir = p.Args[2]
 	starting, started := context.WithTimeout(ctx, child.StartWithin)
 	defer started()
+
 	s, err := silo.Start(starting, c)
 	if err != nil {
 		return err
 	}
+
 	failed := make(chan error, 1) // one: nobody may wait for it
 	go func() {
 		if err := begin(ctx, s); err != nil && ctx.Err() == nil {
 			failed <- err
 		}
 	}()
+
 	select {
 	case <-ctx.Done():
 	case err = <-failed:
 	case err = <-s.Failed():
 	}
+
 	bounded, stopped := context.WithTimeout(context.WithoutCancel(ctx), child.StopWithin*2/3)
 	defer stopped()
+
 	return errors.Join(err, s.Stop(bounded))
 }
 
@@ -51,6 +58,7 @@ func ServeHTTP(p *child.Parent, scheme string, handler http.Handler) error {
 	if err != nil {
 		return err
 	}
+
 	go func() { log.Fatal(http.Serve(listener, handler)) }()
 	p.Tell(scheme + "://" + listener.Addr().String())
 	return nil

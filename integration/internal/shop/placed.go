@@ -14,5 +14,6 @@ func WithLedger() []grains.Kind {
 			k.Grain().WithLedger = true
 		}
 	}
+
 	return kinds
 }

@@ -77,6 +77,7 @@ type sleeper struct{ grains.Implements[Sleeper] }
 func (s *sleeper) Sleep(ctx context.Context) error {
 	t := time.NewTimer(time.Millisecond)
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		return nil
@@ -127,6 +128,7 @@ func (d *driver) Run(ctx context.Context, target string, calls int64) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -200,7 +202,10 @@ type wallet struct {
 
 func (w *wallet) Deposit(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, w, func(ctx context.Context) error {
-		return w.purse.Update(ctx, func(p *Purse) error { p.Balance += amount; return nil })
+		return w.purse.Update(ctx, func(p *Purse) error {
+			p.Balance += amount
+			return nil
+		})
 	})
 }
 
@@ -272,7 +277,11 @@ type item struct {
 
 func (i *item) Put(ctx context.Context, pieces, price int64) error {
 	return txn.Atomic(ctx, i, func(ctx context.Context) error {
-		return i.stock.Update(ctx, func(s *Stock) error { s.Left += pieces; s.Price = price; return nil })
+		return i.stock.Update(ctx, func(s *Stock) error {
+			s.Left += pieces
+			s.Price = price
+			return nil
+		})
 	})
 }
 
@@ -285,10 +294,13 @@ func (i *item) Take(ctx context.Context) (price int64, err error) {
 		if s.Left == 0 {
 			return &Missing{"stock"}
 		}
+
 		s.Left--
 		s.Sold++
 		price = s.Price
+
 		return nil
 	})
+
 	return price, err
 }

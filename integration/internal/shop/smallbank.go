@@ -49,21 +49,27 @@ func (a *account) transfer(amount int64, to []AccountID) func(context.Context) (
 	return func(ctx context.Context) (int64, error) {
 		tries++
 		err := a.balance.Update(ctx, func(b *int64) error {
-			if *b -= amount * int64(len(to)); *b < 0 {
+			*b -= amount * int64(len(to))
+			if *b < 0 {
 				return &Missing{"money"}
 			}
 			return nil
 		})
+
 		for i := 0; i < len(to) && err == nil; i++ {
 			err = GetAccount(a, to[i]).Credit(ctx, amount)
 		}
+
 		return tries, err
 	}
 }
 
 func (a *account) Credit(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
-		return a.balance.Update(ctx, func(b *int64) error { *b += amount; return nil })
+		return a.balance.Update(ctx, func(b *int64) error {
+			*b += amount
+			return nil
+		})
 	})
 }
 

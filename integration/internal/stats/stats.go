@@ -11,7 +11,8 @@ type Number interface{ ~int64 | ~float64 }
 
 // Median is the value in the middle, or the mean of the two in the middle. There must be at least one.
 func Median[T Number](values []T) T {
-	sorted, n := slices.Sorted(slices.Values(values)), len(values)
+	sorted := slices.Sorted(slices.Values(values))
+	n := len(values)
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
@@ -55,8 +56,10 @@ func Ratio(these, those []float64) float64 {
 func GeometricMean(ratios []float64, by float64) float64 {
 	var sum, squares float64
 	for _, x := range Of(ratios, math.Log) {
-		sum, squares = sum+x, squares+x*x
+		sum = sum + x
+		squares = squares + x*x
 	}
+
 	n := float64(len(ratios))
 	return math.Exp(sum/n + by*math.Sqrt(max(squares-sum*sum/n, 0)/(n-1)/n))
 }

@@ -33,10 +33,14 @@ func (t *tally) Raise(ctx context.Context) (int64, error) {
 	var before int64
 	err := txn.Atomic(ctx, t, func(ctx context.Context) error {
 		before = t.turns.Load()
-		return t.sum.Update(ctx, func(n *int64) error { *n++; return nil })
+		return t.sum.Update(ctx, func(n *int64) error {
+			*n++
+			return nil
+		})
 	})
 	if err != nil {
 		return 0, err
 	}
+
 	return t.turns.Load() - before, nil
 }

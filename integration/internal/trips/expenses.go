@@ -83,7 +83,8 @@ var (
 // sharesOfExpense leaves the odd cents to the payer.
 func sharesOfExpense(r Row) iter.Seq[Share] {
 	return func(yield func(Share) bool) {
-		e, lent := r.Expense, int64(0)
+		e := r.Expense
+		lent := int64(0)
 		for _, user := range e.Participants {
 			each := e.Cents / int64(len(e.Participants))
 			lent += each
@@ -91,13 +92,15 @@ func sharesOfExpense(r Row) iter.Seq[Share] {
 				return
 			}
 		}
+
 		yield(Share{Member{r.Trip, e.Payer}, lent})
 	}
 }
 
 func sharesOfPayment(e flow.Entry[string, flow.Entry[string, Payment]]) iter.Seq[Share] {
 	return func(yield func(Share) bool) {
-		trip, p := e.Key, e.Value.Value
+		trip := e.Key
+		p := e.Value.Value
 		if yield(Share{Member{trip, p.From}, p.Cents}) {
 			yield(Share{Member{trip, p.To}, -p.Cents})
 		}

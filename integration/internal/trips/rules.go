@@ -45,5 +45,6 @@ func valid(ctx context.Context, r rules.Request[string], e flow.Entry[string, Ex
 	if e.Value.Payer != r.Principal {
 		return false, nil
 	}
+
 	return ownOrNew(ctx, r, e.Key)
 }

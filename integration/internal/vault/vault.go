@@ -84,8 +84,12 @@ func (v *vault) Store(ctx context.Context, lines []Line) error {
 		Arrived <- goOn
 		<-goOn
 	}
+
 	return txn.Atomic(ctx, v, func(ctx context.Context) error {
-		return v.lines.Update(ctx, func(n *int64) error { *n += int64(len(lines)); return nil })
+		return v.lines.Update(ctx, func(n *int64) error {
+			*n += int64(len(lines))
+			return nil
+		})
 	})
 }
 
@@ -102,6 +106,7 @@ func (v *vault) Fail(ctx context.Context, how string) error {
 	case "another's long panic":
 		return fmt.Errorf("asking the neighbour: %w", GetVault(v, "neighbour").Fail(ctx, "a long panic"))
 	}
+
 	return fmt.Errorf("%s", how)
 }
 
@@ -111,6 +116,7 @@ func (v *vault) Ticks(ctx context.Context, how string) iter.Seq2[int64, error] {
 			yield(0, v.Fail(ctx, how))
 			return
 		}
+
 		for n := int64(1); yield(n, nil); n++ {
 			grains.Receive(ctx, time.After(10*time.Millisecond))
 		}
@@ -125,6 +131,7 @@ func Rules() []rules.Rule {
 		expelled, err := Expelled.On(r).Contains(ctx, r.Principal)
 		return r.Principal != "eve" && strings.HasPrefix(r.Key, r.Principal) && !expelled, err
 	}
+
 	member := func(_ context.Context, r rules.Request[rules.Single]) (bool, error) { return r.Principal != "eve", nil }
 	return []rules.Rule{
 		rules.CallWith(GetVault, Vault.Store, owner, func(_ context.Context, _ rules.Request[string], lines []Line) (bool, error) {

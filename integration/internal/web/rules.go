@@ -14,6 +14,7 @@ func Rules() []rules.Rule {
 		banned, err := Banned.On(r).Contains(ctx, r.Principal)
 		return r.Key == r.Principal && !banned, err
 	}
+
 	decent := func(_ context.Context, _ rules.Request[string], note string) (bool, error) {
 		return note != "forbidden", nil
 	}

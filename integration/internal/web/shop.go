@@ -37,12 +37,15 @@ type account struct {
 func (a *account) Deposit(ctx context.Context, amount int64) (int64, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (after int64, err error) {
 		err = a.balance.Update(ctx, func(balance *int64) error {
-			if after = *balance + amount; after < 0 {
+			after = *balance + amount
+			if after < 0 {
 				return &TooPoor{-after}
 			}
+
 			*balance = after
 			return nil
 		})
+
 		return after, err
 	})
 }
@@ -58,6 +61,7 @@ func (a *account) Purchase(ctx context.Context, item string, price int64) (int64
 		if _, err := GetAccount(a, item).Deposit(ctx, price); err != nil {
 			return 0, err
 		}
+
 		return a.Deposit(ctx, -price)
 	})
 }

@@ -34,11 +34,13 @@ func deleteAccount(s *shell, program, addr string, other *user) {
 	other.waits(`document.querySelector("li:last-child img").naturalWidth`)
 	traces := map[string]string{"name": cyd.name, "address": cyd.address, "photo": string(photo[len(photo)/2:][:32])}
 	data := filepath.Join(s.dir, "data")
+
 	newBackup := func() string {
 		earlier := s.glob(backups)
 		eventually(t, func() bool { return len(s.glob(backups)) >= len(earlier)+2 }) // the first of them may have begun earlier
 		return slices.Max(s.glob(backups))
 	}
+
 	for _, dir := range []string{data, newBackup()} {
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			require.ElementsMatch(t, []string{"name", "address", "photo"}, slices.Collect(maps.Keys(search(t, dir, traces))), dir)
@@ -69,10 +71,12 @@ func deleteAccount(s *shell, program, addr string, other *user) {
 	other.waits(`/jam\s+Unknown user/.test(document.body.innerText)`)
 	isErased := func(t *assert.CollectT) { require.Empty(t, search(t, data, traces)) }
 	require.EventuallyWithT(t, isErased, 2*stepTime, time.Second)
+
 	backup := newBackup()
 	require.Empty(t, search(t, backup, traces))
 	require.EventuallyWithT(t, isErased, stepTime, time.Second)
 	require.Len(t, search(t, backup, map[string]string{"address": other.address}), 1, "the backup lacks the other user")
+
 	s.run(program, "verify", backup)
 }
 
@@ -83,17 +87,21 @@ func search(t require.TestingT, dir string, texts map[string]string) map[string]
 		if err != nil || !e.Type().IsRegular() {
 			return err
 		}
+
 		b, err := os.ReadFile(path)
 		if err == nil && strings.HasSuffix(path, ".sst") {
 			b, err = withEntries(b)
 		}
+
 		for name, text := range texts {
 			if bytes.Contains(b, []byte(text)) {
 				found[name] = append(found[name], path)
 			}
 		}
+
 		return err
 	}))
+
 	return found
 }
 
@@ -106,15 +114,18 @@ func withEntries(table []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer r.Close()
+
 	it, err := r.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
 	if err != nil {
 		return nil, err
 	}
+
 	all := slices.Clone(table)
 	for kv := it.First(); kv != nil && err == nil; kv = it.Next() {
 		var value []byte
 		value, _, err = kv.Value(nil)
 		all = append(append(all, kv.K.UserKey...), value...)
 	}
+
 	return all, errors.Join(err, it.Close())
 }

@@ -18,7 +18,9 @@ import (
 func TestAColleagueBuildsIt(t *testing.T) {
 	s := newShell(t)
 	home := t.TempDir()
-	clone, original, app := filepath.Join(home, "martinelli"), filepath.Join(home, "shop"), filepath.Join(t.TempDir(), "shop")
+	clone := filepath.Join(home, "martinelli")
+	original := filepath.Join(home, "shop")
+	app := filepath.Join(t.TempDir(), "shop")
 	s.commitAll(clone + ".git")
 	s.run("git", "clone", "--quiet", clone+".git", clone)
 	s.dir = clone
@@ -98,17 +100,21 @@ func followDockerfile(s *shell) string {
 			require.NoError(s.t, os.RemoveAll(ignored))
 		}
 	}
+
 	root := s.t.TempDir()
 	inRoot := strings.NewReplacer(" /out/", " "+root+"/out/", " /martinelli/", " "+root+"/martinelli/")
 	dockerfile := strings.ReplaceAll(s.read("Dockerfile"), "\\\n", "")
 	for _, run := range regexp.MustCompile(`(?m)^RUN(?: +--mount=\S+)* +(.*)`).FindAllStringSubmatch(dockerfile, -1) {
 		s.run("env", "CGO_ENABLED=0", "sh", "-c", inRoot.Replace(run[1]))
 	}
+
 	copies := regexp.MustCompile(`(?m)^COPY --from=build .*?(/out/\S+) `).FindAllStringSubmatch(dockerfile, -1)
 	require.NotEmpty(s.t, copies)
+
 	for _, copied := range copies {
 		_, err := os.Stat(root + copied[1])
 		require.NoError(s.t, err)
 	}
+
 	return root + copies[0][1]
 }

@@ -37,15 +37,18 @@ func TestFromTheArchives(t *testing.T) {
 		s.run("go", "run", command+"@"+r.version, "new", "shop")
 		require.NotContains(t, s.read("shop/go.mod"), "replace")
 	}
+
 	s.dir = app
 	require.NoDirExists(t, filepath.Join(app, "web/node_modules/eslint"), "it has the development packages of cluster/web")
 
 	develop(s)
 	s.run("go", "test", "-vet=off", "./list")
 	s.run("npx", "--no", "--prefix", "web", "--", "tsc", "-p", "web")
+
 	if tarball != "" { // dev has used the client that new has compiled
 		s.run("npm", "install", "--prefix", "web", "--no-audit", tarball)
 	}
+
 	s.run("go", "tool", "martinelli", "build")
 	operate(s)
 }
@@ -58,7 +61,8 @@ func develop(s *shell) {
 	dev.says("the offline node is ready")
 	require.Contains(t, get(t, "http://"+addr+"/_dev/live/api/config"), `"changes":true`)
 	cable := newCable(t, addr)
-	ada, bob := signIn(t, "Ada", addr), signIn(t, "Bob", cable.addr)
+	ada := signIn(t, "Ada", addr)
+	bob := signIn(t, "Bob", cable.addr)
 	ada.adds("milk")
 	ada.attachesPhoto()
 	bob.sees("milk")
@@ -215,9 +219,11 @@ func TestFromAGitURL(t *testing.T) {
 	repository := t.TempDir()
 	git := []string{"--git-dir", repository, "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgSign=false"}
 	s.run("git", "init", "--quiet", "--bare", repository)
+
 	for _, args := range [][]string{{"add", "--all"}, {"commit", "--quiet", "--message", "All"}, {"tag", "--no-sign", r.version}} {
 		s.run("git", slices.Concat(git, []string{"--work-tree", "."}, args)...)
 	}
+
 	s.useOnly()
 	s.env = append(s.env, "GOPRIVATE=github.com/martinelli-go", "GIT_ALLOW_PROTOCOL=file", "GIT_CONFIG_COUNT=1",
 		"GIT_CONFIG_KEY_0=url.file://"+repository+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+module)
@@ -248,12 +254,14 @@ func get(t *testing.T, url string) string { return send(t, http.MethodGet, url, 
 
 func send(t *testing.T, method, url, token, body string) string {
 	t.Helper()
+
 	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	require.NoError(t, err)
 	request.Header.Set("Authorization", "Bearer "+token)
 	answer, err := http.DefaultClient.Do(request)
 	require.NoError(t, err)
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	require.NoError(t, err)
 	return string(text)

@@ -36,6 +36,7 @@ func newShell(t *testing.T) *shell {
 	if os.Getenv("MARTINELLI_FIRST_HOUR") != "1" {
 		t.Skip("this test needs Chromium, npm and some minutes: set MARTINELLI_FIRST_HOUR=1")
 	}
+
 	root, err := filepath.Abs("../../..")
 	require.NoError(t, err)
 	return &shell{t: t, dir: root, env: append(os.Environ(), "GOWORK=off")}
@@ -44,7 +45,8 @@ func newShell(t *testing.T) *shell {
 func (s *shell) command(name string, args ...string) *exec.Cmd {
 	s.t.Log("$", name, strings.Join(args, " "))
 	cmd := exec.Command(name, args...)
-	cmd.Dir, cmd.Env = s.dir, s.env
+	cmd.Dir = s.dir
+	cmd.Env = s.env
 	return cmd
 }
 
@@ -60,6 +62,7 @@ func (s *shell) read(file string) string {
 	if !filepath.IsAbs(file) {
 		file = filepath.Join(s.dir, file)
 	}
+
 	text, err := os.ReadFile(file)
 	require.NoError(s.t, err)
 	return string(text)
@@ -76,6 +79,7 @@ func (s *shell) edit(file, before, after string) {
 func (s *shell) applyDiffs(page string) {
 	blocks := regexp.MustCompile("(?ms)^```diff (\\S+)\n(.*?)^```").FindAllStringSubmatch(s.read(page), -1)
 	require.NotEmpty(s.t, blocks)
+
 	for _, block := range blocks {
 		side := func(own, other string) string {
 			kept := regexp.MustCompile("(?m)^["+other+"].*\n").ReplaceAllString(block[2], "")
@@ -122,9 +126,11 @@ func (s *shell) release() published {
 			}
 		}
 	}
+
 	forget()
 	s.t.Cleanup(forget)
 	s.env = append(s.env, "GODEBUG=goindex=0", "GOFLAGS="+s.run("go", "env", "GOFLAGS")+" -modcacherw")
+
 	return p
 }
 
@@ -149,25 +155,32 @@ func (s *shell) start(name string, args ...string) *job {
 	output, stdout, err := os.Pipe()
 	require.NoError(s.t, err)
 	defer stdout.Close()
+
 	alive, inherited, err := os.Pipe()
 	require.NoError(s.t, err)
 	defer inherited.Close()
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = stdout, stdout, []*os.File{inherited}
+
+	cmd.Stdout = stdout
+	cmd.Stderr = stdout
+	cmd.ExtraFiles = []*os.File{inherited}
 	require.NoError(s.t, cmd.Start())
 	j := &job{t: s.t, cmd: cmd, lines: make(chan string, 1<<16), alive: alive} // room for all that it prints
 	logged := make(chan struct{})
 	go func() {
 		defer close(logged)
 		defer close(j.lines)
+
 		for lines := bufio.NewScanner(output); lines.Scan(); {
 			s.t.Log(lines.Text())
 			j.lines <- lines.Text()
 		}
 	}()
+
 	s.t.Cleanup(func() {
 		_ = j.end(os.Kill)
 		<-logged
 	})
+
 	return j
 }
 
@@ -183,6 +196,7 @@ func (j *job) says(text string) (said string) {
 			j.t.Fatalf("it has not said %q", text)
 		}
 	}
+
 	return said
 }
 

@@ -39,12 +39,14 @@ func signIn(t *testing.T, name, addr string) *user {
 		u.page, err = b.Open(ctx, "about:blank")
 		return err
 	})
+
 	u.does(func(ctx context.Context) error {
 		return u.page.Call(ctx, "Page.navigate", map[string]any{"url": "http://" + addr}, nil) // it may leave before it has loaded
 	})
 	u.does(func(ctx context.Context) error { return u.page.Type(ctx, "[name=name]", name) })
 	u.does(func(ctx context.Context) error { return u.page.Type(ctx, "[name=email]", u.address+"\n") })
 	u.isInStep()
+
 	return u
 }
 
@@ -53,6 +55,7 @@ func (u *user) does(step func(context.Context) error) {
 	u.t.Helper()
 	ctx, cancel := context.WithTimeout(u.t.Context(), stepTime)
 	defer cancel()
+
 	err := step(ctx)
 	if err != nil && u.page != nil {
 		ctx, cancel := context.WithTimeout(u.t.Context(), stepTime)
@@ -60,6 +63,7 @@ func (u *user) does(step func(context.Context) error) {
 		text, _ := u.page.Text(ctx, "body")
 		u.t.Logf("%s sees %q\n%s", u.name, text, strings.Join(u.page.Console(), "\n"))
 	}
+
 	require.NoError(u.t, err, u.name)
 }
 
@@ -144,6 +148,7 @@ func (u *user) shoots(name string) {
 	if dir == "" {
 		return
 	}
+
 	for _, screen := range []struct {
 		scheme string
 		width  int
@@ -151,8 +156,10 @@ func (u *user) shoots(name string) {
 		u.does(func(ctx context.Context) error {
 			media := map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": screen.scheme}}}
 			size := map[string]any{"width": screen.width, "height": 640, "deviceScaleFactor": 1, "mobile": false}
-			errMedia, errSize := u.page.Call(ctx, "Emulation.setEmulatedMedia", media, nil), u.page.Call(ctx, "Emulation.setDeviceMetricsOverride", size, nil)
+			errMedia := u.page.Call(ctx, "Emulation.setEmulatedMedia", media, nil)
+			errSize := u.page.Call(ctx, "Emulation.setDeviceMetricsOverride", size, nil)
 			picture, err := u.page.Screenshot(ctx)
+
 			return errors.Join(errMedia, errSize, err, os.WriteFile(filepath.Join(dir, name+"-"+screen.scheme+".png"), picture, 0o600))
 		})
 	}
@@ -181,31 +188,37 @@ func newCable(t *testing.T, to string) *cable {
 		_ = l.Close()
 		c.cut(true)
 	})
+
 	go func() {
 		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
 			c.connect(near, to)
 		}
 	}()
+
 	return c
 }
 
 func (c *cable) connect(near net.Conn, to string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.isCut {
 		_ = near.Close()
 		return
 	}
+
 	far, err := net.Dial("tcp", to)
 	if err != nil {
 		_ = near.Close()
 		return
 	}
+
 	c.conns = append(c.conns, near, far)
 	pass := func(to, from net.Conn) {
 		_, _ = io.Copy(to, from)
 		_ = to.Close()
 	}
+
 	go pass(near, far)
 	go pass(far, near)
 }
@@ -213,8 +226,11 @@ func (c *cable) connect(near net.Conn, to string) {
 func (c *cable) cut(isCut bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, conn := range c.conns {
 		_ = conn.Close()
 	}
-	c.isCut, c.conns = isCut, nil
+
+	c.isCut = isCut
+	c.conns = nil
 }

@@ -25,7 +25,8 @@ func TestInWebKit(t *testing.T) {
 		t.Skip("this test needs WebKitGTK: run make test-webkit")
 	}
 	s := newShell(t)
-	web, app := filepath.Join(s.dir, "cluster/web"), filepath.Join(t.TempDir(), "shop")
+	web := filepath.Join(s.dir, "cluster/web")
+	app := filepath.Join(t.TempDir(), "shop")
 	s.run("npm", "run", "--prefix", web, "build:webkit")
 	s.run("go", "run", "./codegen/martinelli", "new", app)
 	s.dir = app

@@ -23,8 +23,10 @@ import (
 // that silo sends on to the new one does not run either.
 func TestAuthorizeInARollingUpgrade(t *testing.T) {
 	t.Parallel()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
+
 	network := silo.NewNetwork()
 	for i, kinds := range [][]grains.Kind{v1.Grains(), v2.Grains()} {
 		s, err := silo.Start(ctx, silo.Config{
@@ -39,6 +41,7 @@ func TestAuthorizeInARollingUpgrade(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(context.WithoutCancel(ctx))) }()
 	}
+
 	client, err := actor.Start(actor.Config{Network: network.Messages, Addr: "client:1", Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, client.Stop(ctx)) }()
@@ -50,6 +53,7 @@ func TestAuthorizeInARollingUpgrade(t *testing.T) {
 			tip.Method = n
 		}
 	}
+
 	denied := 0
 	for n := 0; denied < 10; n++ {
 		tip.To = wire.NewID("tab.Tab", fmt.Sprint(n))
@@ -57,6 +61,7 @@ func TestAuthorizeInARollingUpgrade(t *testing.T) {
 		require.NoError(t, err)
 		reply, err := link.DecodeCallReply(b)
 		require.NoError(t, err)
+
 		switch reply.Status {
 		case link.StatusDenied:
 			require.Contains(t, reply.Detail, "nobody may tip")

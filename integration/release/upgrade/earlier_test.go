@@ -37,6 +37,7 @@ func foundHouse(t *testing.T, release []string) *house {
 			}
 		}
 	})
+
 	require.NoError(t, h.start(t.Context(), release, 0, 1, 2))
 	_, err = finish(child.SpawnCommand(t.Context(), release, "found", h.join()))
 	require.NoError(t, err)
@@ -65,6 +66,7 @@ func (h *house) serves(client []string) {
 	load, err := child.SpawnCommand(h.Context(), client, "load", h.join(), fmt.Sprint("load", h.loads))
 	require.NoError(h, err)
 	defer load.Kill()
+
 	require.NoError(h, callMore(h.Context(), []*child.Process{load}, 100))
 	require.NoError(h, load.Stop())
 	_, err = finish(child.SpawnCommand(h.Context(), client, "audit", h.join()))
@@ -80,12 +82,15 @@ func (h *house) keepsOut(command []string, i int) {
 		}
 		return n
 	}
+
 	before := said()
 	ctx, end := context.WithCancel(h.Context())
 	defer end()
+
 	started := make(chan error, 1) // one: nobody may wait for it
 	go func() { started <- h.start(ctx, command, i) }()
 	require.Eventually(h, func() bool { return said() > before }, time.Minute, 50*time.Millisecond, "no silo says why silo %d is kept out", i)
+
 	end()
 	require.Error(h, <-started)
 }
@@ -97,7 +102,9 @@ func TestSilosOfEarlierReleasesStopFirst(t *testing.T) {
 	for _, commit := range releases.Earlier {
 		t.Run(commit, func(t *testing.T) {
 			turn(t)
-			ctx, old, this := t.Context(), commandOf(t, commit), thisBuild(t)
+			ctx := t.Context()
+			old := commandOf(t, commit)
+			this := thisBuild(t)
 			h := foundHouse(t, old)
 			h.serves(old)
 			h.stop(0)
@@ -114,6 +121,7 @@ func TestSilosOfEarlierReleasesStopFirst(t *testing.T) {
 			h.stop(1)
 			require.NoError(t, h.start(ctx, this, 1), "while a member of the release is still down")
 			require.NoError(t, h.start(ctx, this, 2))
+
 			h.keepsOut(old, 4)
 			for _, client := range [][]string{old, this} {
 				h.serves(client)
@@ -126,13 +134,16 @@ func TestSilosOfEarlierReleasesStopFirst(t *testing.T) {
 // upgrade is finished.
 func TestTheUpgradeToTheLastReleaseIsFinishedFirst(t *testing.T) {
 	turn(t)
-	ctx, this := t.Context(), thisBuild(t)
-	old, last := commandOf(t, releases.Earlier[len(releases.Earlier)-1]), commandOf(t, releases.Release)
+	ctx := t.Context()
+	this := thisBuild(t)
+	old := commandOf(t, releases.Earlier[len(releases.Earlier)-1])
+	last := commandOf(t, releases.Release)
 	h := foundHouse(t, old)
 	for i := range 2 {
 		h.stop(i)
 		require.NoError(t, h.start(ctx, last, i))
 	}
+
 	h.running[2].Kill()
 	h.running[0].Kill()
 	err := h.start(ctx, this, 0)

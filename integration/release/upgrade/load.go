@@ -62,13 +62,17 @@ type tab interface {
 func newLoad(p Plan, old, new *cluster.Client) *load {
 	l := &load{plan: p, old: old, new: new}
 	l.life, l.end = context.WithCancel(context.Background())
+
 	for i := range p.Guests {
-		o, n := fmt.Sprintf("guest-%d-old", i), fmt.Sprintf("guest-%d-new", i)
+		o := fmt.Sprintf("guest-%d-old", i)
+		n := fmt.Sprintf("guest-%d-new", i)
 		l.guests = append(l.guests, &guest{name: o, calls: oldTab{old, o}}, &guest{name: n, calls: newTab{new, n}})
 	}
+
 	for _, g := range l.guests {
 		l.callers.Go(func() { l.sit(g) })
 	}
+
 	l.callers.Go(l.tip)
 	return l
 }
@@ -77,13 +81,16 @@ func newLoad(p Plan, old, new *cluster.Client) *load {
 // turn. It ends at the first error.
 func (l *load) sit(g *guest) {
 	for n := 0; l.life.Err() == nil; n++ {
-		do, more := g.calls.order, int64(1)
+		do := g.calls.order
+		more := int64(1)
 		switch n % 4 {
 		case 1:
 			do = func(ctx context.Context) (int64, int64, error) { return g.calls.treated(ctx, "host of "+g.name) }
 		case 3:
-			do, more = g.calls.total, 0
+			do = g.calls.total
+			more = 0
 		}
+
 		want := g.ordered.Load() + more
 		ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
 		began := time.Now()
@@ -91,18 +98,22 @@ func (l *load) sit(g *guest) {
 		took := time.Since(began)
 		cancel()
 		l.calls.Add(1)
+
 		if err == nil && (items != want || sum != want*price) {
 			err = fmt.Errorf("%s has %d items for %d on the tab, and ordered %d", g.name, items, sum, want)
 		}
+
 		l.mu.Lock()
 		l.longest = max(l.longest, took)
 		if err != nil {
 			l.failed = append(l.failed, err)
 		}
 		l.mu.Unlock()
+
 		if err != nil {
 			return // whether it was ordered is not known any more
 		}
+
 		g.ordered.Store(want)
 	}
 }
@@ -112,14 +123,17 @@ func (l *load) sit(g *guest) {
 func (l *load) tip() {
 	pace := time.NewTicker(2 * time.Millisecond) // refusals cost next to nothing, and are not what is looked at
 	defer pace.Stop()
+
 	for n := 0; l.life.Err() == nil; n++ {
 		select {
 		case <-pace.C:
 		case <-l.life.Done():
 		}
+
 		ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
 		_, err := v2.GetTab(l.new, fmt.Sprint("tipped-", n%16)).Tip(ctx, 1)
 		cancel()
+
 		switch {
 		case err == nil:
 			l.served.Add(1)
@@ -137,12 +151,15 @@ func (l *load) tip() {
 func (l *load) more(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, moreWithin)
 	defer cancel()
+
 	look := time.NewTicker(5 * time.Millisecond)
 	defer look.Stop()
+
 	until := make([]int64, len(l.guests)) // they order at the same time
 	for i, g := range l.guests {
 		until[i] = g.ordered.Load() + l.plan.Between
 	}
+
 	for i, g := range l.guests {
 		for g.ordered.Load() < until[i] {
 			select {
@@ -155,6 +172,7 @@ func (l *load) more(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -176,6 +194,7 @@ func (l *load) figures() *Figures {
 func (l *load) check(ctx context.Context) (wrong []error) {
 	ctx, cancel := context.WithTimeout(ctx, moreWithin)
 	defer cancel()
+
 	for _, g := range l.guests {
 		want := v2.Bill{Items: g.ordered.Load(), Sum: g.ordered.Load() * price, Tip: 5}
 		tipped, err := v2.GetTab(l.new, g.name).Tip(ctx, 5)
@@ -183,6 +202,7 @@ func (l *load) check(ctx context.Context) (wrong []error) {
 			wrong = append(wrong, fmt.Errorf("%s: a tip at the end: %+v, want %+v: %w", g.name, tipped, want, err))
 			continue
 		}
+
 		if b, err := v1.GetTab(l.old, g.name).Sum(ctx); err != nil || b.Items != want.Items || b.Sum != want.Sum {
 			wrong = append(wrong, fmt.Errorf("%s: the sum by old code: %+v, want %+v: %w", g.name, b, want, err))
 		}
@@ -190,6 +210,7 @@ func (l *load) check(ctx context.Context) (wrong []error) {
 			wrong = append(wrong, fmt.Errorf("%s: the total by new code: %+v, want %+v: %w", g.name, b, want, err))
 		}
 	}
+
 	return wrong
 }
 

@@ -69,6 +69,7 @@ func (w *linkedRegions) newRegion(name string, silos int) *linkedRegion {
 		linkedRegions: w, name: name, running: make([]*child.Process, silos),
 		listen: addrs[:silos], web: addrs[silos : 2*silos], monitor: addrs[2*silos:],
 	}
+
 	var turn atomic.Int64
 	r.balancer = httptest.NewServer(&httputil.ReverseProxy{
 		Rewrite: func(p *httputil.ProxyRequest) {
@@ -76,18 +77,23 @@ func (w *linkedRegions) newRegion(name string, silos int) *linkedRegion {
 		},
 		ErrorLog: log.New(io.Discard, "", 0),
 	})
+
 	w.Cleanup(func() {
 		for i, p := range r.running {
 			if p == nil {
 				continue
 			}
-			if p.Kill(); w.Failed() {
+
+			p.Kill()
+			if w.Failed() {
 				w.Logf("silo %d of %s:\n%s", i, name, p.Log())
 			}
 		}
+
 		r.balancer.CloseClientConnections()
 		r.balancer.Close()
 	})
+
 	return r
 }
 
@@ -100,6 +106,7 @@ func (r *linkedRegion) launch(exe string, some ...int) {
 			"MARTINELLI_SECRET=" + r.name + linkedSecret, "JOIN=" + strings.Join(r.listen, ","), "LISTEN=" + r.listen[i],
 			"HTTP=" + r.web[i], "MONITOR=" + r.monitor[i], "DATA=" + filepath.Join(r.dir, fmt.Sprint(r.name, i)), exe,
 		}
+
 		var err error
 		r.running[i], err = child.Start(child.Options{Command: command, Take: func([]byte) bool { return true }})
 		require.NoError(r, err)
@@ -137,23 +144,29 @@ func (r *linkedRegion) call(i int, method string, arguments, result any, headers
 	if err != nil {
 		return "", err
 	}
+
 	address := "http://" + r.web[i] + "/api/grains/comments.Wine/rioja/" + method
 	request, err := http.NewRequestWithContext(r.Context(), http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return "", err
 	}
+
 	request.Header.Set("Authorization", "Bearer api"+linkedSecret)
 	for name, value := range headers {
 		request.Header.Set(name, value)
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err
 	}
 	defer response.Body.Close()
-	if body, err = io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
+
+	body, err = io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
 		return "", errors.Join(err, fmt.Errorf("%s at silo %d of %s: %s: %s", method, i, r.name, response.Status, body))
 	}
+
 	return response.Header.Get("Martinelli-Session"), json.Unmarshal(body, result)
 }
 
@@ -163,12 +176,15 @@ func (r *linkedRegion) page(i int, token string) (ids []string, count int64, err
 		Count    json.Number
 		Comments []struct{ ID string }
 	}
+
 	if _, err := r.call(i, "Page", struct{}{}, &page, map[string]string{"Martinelli-Session": token}); err != nil {
 		return nil, 0, err
 	}
+
 	for _, c := range page.Comments {
 		ids = append(ids, c.ID)
 	}
+
 	count, err = page.Count.Int64()
 	return ids, count, err
 }
@@ -183,6 +199,7 @@ func (r *linkedRegion) comment(i int, text string) (token string) {
 		token, err = r.call(i, "Comment", map[string]string{"text": text, "answers": ""}, &id, headers)
 		assert.NoError(c, err)
 	})
+
 	r.written = append(r.written, id)
 	return token
 }
@@ -194,6 +211,7 @@ func (r *linkedRegion) requireAll(token string) {
 		if p == nil {
 			continue
 		}
+
 		var ids []string
 		var count int64
 		r.eventually(func(c *assert.CollectT) {
@@ -201,6 +219,7 @@ func (r *linkedRegion) requireAll(token string) {
 			ids, count, err = r.page(i, token)
 			assert.NoError(c, err)
 		})
+
 		require.Equal(r, slices.Sorted(slices.Values(r.written)), slices.Sorted(slices.Values(ids)), "silo %d of %s", i, r.name)
 		require.EqualValues(r, len(r.written), count, "silo %d of %s", i, r.name)
 	}
@@ -211,10 +230,12 @@ func (w *linkedRegions) replicateBothWays(stage string) {
 	w.Helper()
 	w.Log(stage)
 	w.us.requireAll(w.eu.comment(0, stage))
+
 	var token string
 	for i := range w.us.running {
 		token = w.us.comment(i, stage)
 	}
+
 	w.eu.requireAll(token)
 	for _, r := range []*linkedRegion{w.eu, w.us} {
 		r.awaitGauge("link_up", func(up float64) bool { return up == 1 })
@@ -231,14 +252,17 @@ func (r *linkedRegion) awaitGauge(name string, accept func(float64) bool) {
 			return false
 		}
 		defer response.Body.Close()
+
 		page, _ := io.ReadAll(response.Body) // a page that is cut short is asked for again
 		found := line.FindSubmatch(page)
 		if found == nil {
 			return false
 		}
+
 		value, err := strconv.ParseFloat(string(found[1]), 64)
 		return err == nil && accept(value)
 	}
+
 	r.eventually(func(c *assert.CollectT) {
 		assert.True(c, slices.ContainsFunc(r.monitor, reports), "%s of %s", name, r.name)
 	})
@@ -262,6 +286,7 @@ func commentsOf(t *testing.T, commit string) (release, this string) {
 	if errors.Is(err, releases.ErrNoHistory) && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
+
 	require.NoError(t, err)
 	return release, this
 }
@@ -273,6 +298,7 @@ func (r *linkedRegion) upgradeInOneStep(exe string) {
 		r.stop(i)
 		all = append(all, i)
 	}
+
 	r.start(exe, all...)
 }
 

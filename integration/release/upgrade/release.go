@@ -52,19 +52,23 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 		return err
 	}
 	defer running.Discard()
+
 	join := running.Join
 	spawn := func(program []string, args ...string) (*child.Process, error) {
 		return child.SpawnCommand(ctx, program, args...)
 	}
+
 	var clients []*child.Process
 	defer func() {
 		for _, c := range append(clients, running.Silos...) {
 			err = errors.Join(err, c.Stop())
 		}
 	}()
+
 	if _, err := finish(spawn(p.Release, "found", join)); err != nil {
 		return err
 	}
+
 	loads := 0
 	connect := func() error {
 		loads++
@@ -75,8 +79,10 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 			}
 			clients = append(clients, c)
 		}
+
 		return nil
 	}
+
 	// disconnect ends the clients. Cut is the address of a silo of the release that has just stopped, or "".
 	disconnect := func(cut string) (err error) {
 		for _, c := range clients {
@@ -86,30 +92,40 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 				fmt.Fprintf(says, "the release has cut calls off as it stopped: %v\n", failed)
 			}
 		}
+
 		clients = nil
 		return err
 	}
+
 	if err := connect(); err != nil {
 		return err
 	}
+
 	replaced := make([]bool, silos)
 	if err := callMore(ctx, clients, p.Between); err != nil {
 		return err
 	}
+
 	for _, step := range p.Steps {
-		program, name := p.This, "this build"
+		program := p.This
+		name := "this build"
 		if step.Back {
-			program, name = p.Release, "the release"
+			program = p.Release
+			name = "the release"
 		} else if step.OldCode {
-			program, name = p.OldCode, "this build with old generated code"
+			program = p.OldCode
+			name = "this build with old generated code"
 		}
+
 		if err := running.Silos[step.Silo].Stop(); err != nil {
 			return fmt.Errorf("silo %d, to be replaced by %s: %w", step.Silo+1, name, err)
 		}
+
 		cut := running.Addr(step.Silo)
 		if replaced[step.Silo] {
 			cut = ""
 		}
+
 		replaced[step.Silo] = !step.Back
 		if err := disconnect(cut); err != nil {
 			return fmt.Errorf("silo %d has stopped, to be replaced by %s: %w", step.Silo+1, name, err)
@@ -117,28 +133,34 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 		if err := connect(); err != nil {
 			return err
 		}
+
 		began := time.Now()
 		if err := running.RestartAs(ctx, step.Silo, rig.Program(program, "silo")); err != nil {
 			return fmt.Errorf("silo %d, of %s: %w", step.Silo+1, name, err)
 		}
+
 		fmt.Fprintf(says, "silo %d is of %s, and serves after %v\n", step.Silo+1, name, time.Since(began).Round(time.Millisecond))
 		if err := callMore(ctx, clients, p.Between); err != nil {
 			return fmt.Errorf("with silo %d of %s: %w", step.Silo+1, name, err)
 		}
 	}
+
 	if err := disconnect(""); err != nil {
 		return err
 	}
+
 	if p.OlderFormat {
 		if err := tooLate(ctx, running, p); err != nil {
 			return err
 		}
 	}
+
 	for _, program := range [][]string{p.Release, p.This} {
 		if _, err := finish(spawn(program, "audit", join)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -158,10 +180,13 @@ func onlyCutOff(log, addr string) bool {
 	if crash.MatchString(raceOfTheLoad.ReplaceAllString(log, "")) {
 		return false
 	}
+
 	failures := failedCall.FindAllStringSubmatch(log, -1)
 	miscounts := map[string]bool{}
 	for _, f := range failures {
-		caller, what, err := f[1], f[2], f[3]
+		caller := f[1]
+		what := f[2]
+		err := f[3]
 		switch {
 		case strings.Contains(err, addr) && (strings.Contains(err, "the peer is gone") || strings.Contains(err, "the connection was lost")):
 			miscounts[caller] = miscounts[caller] || what == "filling"
@@ -170,6 +195,7 @@ func onlyCutOff(log, addr string) bool {
 			return false
 		}
 	}
+
 	return len(failures) > 0
 }
 
@@ -180,6 +206,7 @@ func tooLate(ctx context.Context, running *rig.Processes, p ReleasePlan) error {
 	if err := running.Silos[0].Stop(); err != nil {
 		return err
 	}
+
 	err := running.RestartAs(ctx, 0, rig.Program(p.Release, "silo"))
 	if err == nil {
 		return errors.New("the release opens a directory that has entries which it does not know")
@@ -187,6 +214,7 @@ func tooLate(ctx context.Context, running *rig.Processes, p ReleasePlan) error {
 	if said := err.Error(); !strings.Contains(said, "store.json") && !strings.Contains(said, "was used by a newer build") {
 		return fmt.Errorf("the release refuses a directory with newer entries, but not for its format: %w", err)
 	}
+
 	return running.RestartAs(ctx, 0, rig.Program(p.This, "silo"))
 }
 
@@ -202,24 +230,30 @@ func finish(p *child.Process, err error) (string, error) {
 func callMore(ctx context.Context, clients []*child.Process, more int64) error {
 	ctx, cancel := context.WithTimeout(ctx, moreWithin)
 	defer cancel()
+
 	look := time.NewTicker(20 * time.Millisecond)
 	defer look.Stop()
+
 	for _, c := range clients {
 		for first := int64(-1); ; {
 			line, err := c.Ask(ctx, "calls?", child.StartWithin)
 			if err != nil {
 				return err
 			}
+
 			calls, err := strconv.ParseInt(line, 10, 64)
 			if err != nil {
 				return err
 			}
+
 			if first < 0 {
 				first = calls
 			}
+
 			if calls >= first+more {
 				break
 			}
+
 			select {
 			case <-look.C:
 			case <-ctx.Done():
@@ -227,5 +261,6 @@ func callMore(ctx context.Context, clients []*child.Process, more int64) error {
 			}
 		}
 	}
+
 	return nil
 }

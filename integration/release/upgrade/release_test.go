@@ -25,7 +25,9 @@ func turn(t *testing.T) {
 	if !releases.Wanted() {
 		t.Skip(releases.NotWanted)
 	}
+
 	t.Parallel()
+
 	oneUpgrade.Lock()
 	t.Cleanup(oneUpgrade.Unlock)
 }
@@ -36,7 +38,9 @@ func commandOf(t *testing.T, commit string) []string {
 	if errors.Is(err, releases.ErrNoHistory) && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
+
 	require.NoError(t, err)
+
 	// A release cannot be mended, so the race detector reports only on this build.
 	return []string{"env", "GORACE=report_bugs=0 atexit_sleep_ms=0", exe}
 }
@@ -57,25 +61,31 @@ func TestUpgradeFromTheLastRelease(t *testing.T) {
 	newCode, err := releases.Regenerated(t.Context(), t.TempDir())
 	require.NoError(t, err)
 	began := time.Now()
+
 	require.NoError(t, RunRelease(t.Context(), ReleasePlan{
 		Release: release, This: []string{newCode}, OldCode: thisBuild(t), OlderFormat: releases.Format < view.Format,
 		Steps:   []Step{{Silo: 0}, {Silo: 0, Back: true}, {Silo: 1, OldCode: true}, {Silo: 2}, {Silo: 0}, {Silo: 1}},
 		Between: 100,
 	}, t.Output()))
+
 	t.Log("the upgrade took", time.Since(began))
 }
 
 func TestOnlyCallsThatAReleaseCutsOffAreExcused(t *testing.T) {
 	t.Parallel()
+
 	const (
 		lost      = "theatre: old1-0, round 2, after 2s: filling: silo 127.0.0.1:7000: the peer is gone\n"
 		miscounts = "old1-0, round 10, after 1ms: a purse: 1 coins after 2 were put in\n"
 		load      = "theatre.(*Load).call()"
 		client    = "cluster.(*Client).Close()"
 	)
+
 	race := func(write, read string) string {
-		return "WARNING: DATA RACE\nWrite at 0x28 by goroutine 26:\n  " + write + "\n      a.go:77\n\nPrevious read at 0x28 by goroutine 29:\n  " + read + "\n      a.go:79\n\n"
+		return "WARNING: DATA RACE\nWrite at 0x28 by goroutine 26:\n  " + write +
+			"\n      a.go:77\n\nPrevious read at 0x28 by goroutine 29:\n  " + read + "\n      a.go:79\n\n"
 	}
+
 	for log, excused := range map[string]bool{
 		lost:                                     true,
 		lost + miscounts:                         true,

@@ -91,6 +91,7 @@ func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
 		return nil, err
 	}
 	defer running.Discard()
+
 	defer func() {
 		for i, s := range running.Silos {
 			if err != nil {
@@ -99,6 +100,7 @@ func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
 			err = errors.Join(err, s.Stop())
 		}
 	}()
+
 	var clients [2]*cluster.Client
 	for i := range clients {
 		c, err := cluster.Connect(ctx, cluster.Config{Silos: running.Join, Logger: rig.Quiet})
@@ -106,13 +108,17 @@ func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
 			return nil, err
 		}
 		defer c.Close()
+
 		clients[i] = c
 	}
+
 	l := newLoad(p, clients[0], clients[1])
 	defer l.stop()
+
 	if err := l.more(ctx); err != nil {
 		return nil, err
 	}
+
 	began := time.Now()
 	for i, s := range running.Silos {
 		if err := s.Stop(); err != nil {
@@ -121,15 +127,18 @@ func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
 		if err := running.RestartAs(ctx, i, rig.Role(siloRole, newBuild)); err != nil {
 			return nil, err
 		}
+
 		fmt.Fprintf(says, "silo %d is of the new build: %d calls so far\n", i+1, l.calls.Load())
 		if err := l.more(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	took := time.Since(began)
 	l.stop()
 	f := l.figures()
 	f.Took = took
 	f.Wrong = append(f.Wrong, l.check(ctx)...)
+
 	return f, nil
 }

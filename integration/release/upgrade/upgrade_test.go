@@ -47,6 +47,7 @@ type one struct {
 func (o one) with(kinds []grains.Kind, do func(context.Context, grains.Caller)) {
 	ctx, cancel := context.WithTimeout(o.t.Context(), 30*time.Second)
 	defer cancel()
+
 	s, err := silo.Start(ctx, silo.Config{Grains: kinds, Memory: o.memory, Network: silo.NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(o.t, err)
 	do(ctx, s)
@@ -57,11 +58,13 @@ func (o one) with(kinds []grains.Kind, do func(context.Context, grains.Caller)) 
 // grains.Unknown, and has them no more where it does not.
 func TestStateGoesBackAndForth(t *testing.T) {
 	t.Parallel()
+
 	s := one{t, silo.NewMemory()}
 	s.with(v1.Grains(), func(ctx context.Context, c grains.Caller) {
 		_, err := v1.GetTab(c, "ann").Order(ctx, v1.Item{Name: "wine", Price: 7})
 		require.NoError(t, err)
 	})
+
 	s.with(v2.Grains(), func(ctx context.Context, c grains.Caller) {
 		_, err := v2.GetTab(c, "ann").Order(ctx, v2.Item{Name: "cheese", Price: 7, Table: "4"})
 		require.NoError(t, err)
@@ -69,15 +72,18 @@ func TestStateGoesBackAndForth(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, v2.Bill{Items: 2, Sum: 14, Tip: 3}, b, "what the old build wrote is there")
 	})
+
 	s.with(v1.Grains(), func(ctx context.Context, c grains.Caller) {
 		b, err := v1.GetTab(c, "ann").Order(ctx, v1.Item{Name: "wine", Price: 7})
 		require.NoError(t, err)
 		require.EqualValues(t, []int64{3, 21}, []int64{b.Items, b.Sum}, "the old build passes over the new fields")
 	})
+
 	s.with(v2.Grains(), func(ctx context.Context, c grains.Caller) {
 		b, err := v2.GetTab(c, "ann").Total(ctx)
 		require.NoError(t, err)
 		require.Equal(t, v2.Bill{Items: 3, Sum: 21, Tip: 3}, b, "the tip is kept: the old build's Bill embeds Unknown")
+
 		n, err := v2.GetTab(c, "ann").Last(ctx)
 		require.NoError(t, err)
 		require.Equal(t, v2.Note{Item: "wine"}, n, "a new field of Note is lost: the old build's does not")

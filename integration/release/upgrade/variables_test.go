@@ -103,7 +103,8 @@ func (w *writers) requireAll(t *testing.T, when string) {
 func TestUpgradeAndRollbackKeepVariablesThatAreWrittenOnce(t *testing.T) {
 	turn(t)
 	ctx := t.Context()
-	release, this := commandOf(t, releases.Release), thisBuild(t)
+	release := commandOf(t, releases.Release)
+	this := thisBuild(t)
 	h := foundHouse(t, release)
 	require.NoError(t, h.start(ctx, release, 3))
 

@@ -49,20 +49,24 @@ func ask(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	silos := flags.String("silos", "", "what all advertise")
 	fault := flags.String("mutate", "", "the safety check that is switched off")
 	flags.Func("tunings", "a choice for tuning.Set", tuning.Set)
+
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if err := switchOff(*fault); err != nil {
 		return err
 	}
+
 	net.DefaultResolver = resolver(*place)
 	connecting, connected := context.WithTimeout(ctx, startWithin)
 	defer connected()
+
 	c, err := cluster.Connect(connecting, cluster.Config{Silos: *silos, Grains: shared(), Logger: quiet(stderr), TrustNetwork: true})
 	if err != nil {
 		return err
 	}
 	defer c.Close() // silos that are gone need no farewell
+
 	fmt.Fprintln(stdout, saysServing)
 	var mu sync.Mutex // of stdout
 	for in := json.NewDecoder(stdin); ; {
@@ -70,9 +74,11 @@ func ask(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		if err := in.Decode(&q); err != nil || q.Operation == nil {
 			return nil // the parent has gone
 		}
+
 		go func() { // ends with the operation's deadline, or with the process
 			bounded, cancel := context.WithTimeout(ctx, q.Within)
 			defer cancel()
+
 			seen, err := perform(bounded, c, q.Operation)
 			a := reply{Number: q.Number, Seen: seen, Outcome: classify(err), Result: q.Operation.Result}
 			if err != nil {
@@ -81,12 +87,15 @@ func ask(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 			if a.Outcome == unknown {
 				a.Block, _ = txn.IDOf(err) // zero where there is none
 			}
+
 			line, err := json.Marshal(a)
 			if err != nil {
 				panic(err) // texts and numbers are encodable
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			fmt.Fprintf(stdout, "%s\n", line) // if this fails, the parent counts the call as unanswered
 		}()
 	}
@@ -108,13 +117,16 @@ func (r *run) startChildClient(ctx context.Context, place int) (*childClient, er
 	o := &childClient{place: place, history: r.history, waiting: map[int64]chan reply{}}
 	log := filepath.Join(r.dir, fmt.Sprintf("client-%d.log", place))
 	var err error
-	if o.proc, err = spawn(log, o.hear, askCommand, "--place", fmt.Sprint(place), "--silos", r.join(), "--mutate", r.mutate, "--tunings", r.tunings); err != nil {
+	o.proc, err = spawn(log, o.hear, askCommand, "--place", fmt.Sprint(place), "--silos", r.join(), "--mutate", r.mutate, "--tunings", r.tunings)
+	if err != nil {
 		return nil, fmt.Errorf("start client %d: %w", place, err)
 	}
+
 	r.childClients = append(r.childClients, o)
 	if _, err := o.proc.Hear(ctx, startWithin); err != nil {
 		return nil, fmt.Errorf("client %d is not connected (its log is %s): %w", place, log, err)
 	}
+
 	return o, nil
 }
 
@@ -123,10 +135,12 @@ func (o *childClient) hear(line []byte) {
 	if json.Unmarshal(line, &a) != nil {
 		return
 	}
+
 	o.mu.Lock()
 	waits := o.waiting[a.Number]
 	delete(o.waiting, a.Number)
 	o.mu.Unlock()
+
 	if waits != nil {
 		waits <- a
 	}
@@ -149,21 +163,26 @@ func (o *childClient) call(op *operation, within time.Duration) error {
 		err = o.proc.Tell(string(line)) // under the lock: lines are whole
 	}
 	o.mu.Unlock()
+
 	if err != nil {
 		return err
 	}
+
 	limit := time.NewTimer(within + givenUp)
 	defer limit.Stop()
+
 	select {
 	case a := <-waits:
 		op.Result = a.Result
 		if a.Outcome == unknown && op.Kind != inquiry {
 			op.Block = a.Block
 		}
+
 		o.history.endAs(op, a.Seen, a.Outcome, a.Error)
 		if a.Outcome != done {
 			return errors.New(a.Error)
 		}
+
 		return nil
 	case <-o.proc.Exited():
 		return fmt.Errorf("client %d: %w: %s", o.place, errSilent, o.proc.status())
@@ -179,6 +198,7 @@ func (o *childClient) reaches(r *run, silos ...int) {
 		for _, to := range silos {
 			open = open || s == to
 		}
+
 		if open {
 			r.fabric.unshut(o.place, s)
 		} else {

@@ -77,9 +77,11 @@ func answered(ops []*operation, still []stall) (bad []violation) {
 		case o.Outcome == untyped:
 			bad = append(bad, found(checkAnswers, "operation %d (%s of %s): an error of no known type: %s", o.ID, o.Kind, o.Key, o.Error))
 		case took-stalled(still, o.Deadline, o.Return) > within+lateBy:
-			bad = append(bad, found(checkAnswers, "operation %d (%s of %s) was answered after %v, its deadline was %v (%s %s)", o.ID, o.Kind, o.Key, took, within, o.Outcome, o.Error))
+			bad = append(bad, found(checkAnswers, "operation %d (%s of %s) was answered after %v, its deadline was %v (%s %s)",
+				o.ID, o.Kind, o.Key, took, within, o.Outcome, o.Error))
 		}
 	}
+
 	return bad
 }
 
@@ -91,6 +93,7 @@ func activations(turns []register.Turn, ops []*operation, began int64) []violati
 			taken[o.ID] = o.Seen.By
 		}
 	}
+
 	return violationsOf(checkActivations, register.CheckActivations(turns, taken, began))
 }
 
@@ -115,6 +118,7 @@ func commits(turns []register.Turn) (bad []violation) {
 			bySeq[t.Key] = append(bySeq[t.Key], t)
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(bySeq)) {
 		all := bySeq[key]
 		slices.SortStableFunc(all, func(a, b register.Turn) int { return cmp.Compare(a.Seq, b.Seq) })
@@ -125,9 +129,11 @@ func commits(turns []register.Turn) (bad []violation) {
 				bad = append(bad, foundAt(b.End, checkCommits, "%s: value %d was committed twice: by %s (operation %d) and by %s (operation %d)",
 					key, a.Seq, a.Life, a.Op, b.Life, b.Op))
 			}
+
 			if a.Life == b.Life {
 				continue
 			}
+
 			over[a.Life] = b
 			if by, again := over[b.Life]; again {
 				bad = append(bad, foundAt(b.End, checkCommits, "%s: %s commits value %d (operation %d) after %s has committed value %d (operation %d)",
@@ -136,6 +142,7 @@ func commits(turns []register.Turn) (bad []violation) {
 			}
 		}
 	}
+
 	return bad
 }
 
@@ -147,6 +154,7 @@ func blame(all []violation, began int64, faults []span) {
 		if v.At == 0 {
 			continue
 		}
+
 		at := time.Duration(v.At - began)
 		var last *span
 		for j := range faults {
@@ -154,8 +162,10 @@ func blame(all []violation, began int64, faults []span) {
 				last = f
 			}
 		}
+
 		if last != nil {
-			v.Detail += fmt.Sprintf("; at %.2f s, the last fault had begun at %.2f s and ended at %.2f s: %s", at.Seconds(), last.begin.Seconds(), last.end.Seconds(), last.fault)
+			v.Detail += fmt.Sprintf("; at %.2f s, the last fault had begun at %.2f s and ended at %.2f s: %s",
+				at.Seconds(), last.begin.Seconds(), last.end.Seconds(), last.fault)
 		}
 	}
 }
@@ -193,16 +203,20 @@ func measureGoodput(ops []*operation, began int64, at []span, until time.Duratio
 				n++
 			}
 		}
+
 		return float64(n) / (w.end - w.begin).Seconds()
 	}
+
 	first := until
 	for _, f := range at {
 		first = min(first, f.begin)
 	}
+
 	g := goodput{}
 	if first <= warming {
 		return g
 	}
+
 	g.Quiet = rate(span{begin: warming, end: first})
 	free := func(w span) bool {
 		return !slices.ContainsFunc(at, func(f span) bool { return f.begin < w.end && f.end > w.begin-settling })
@@ -212,10 +226,14 @@ func measureGoodput(ops []*operation, began int64, at []span, until time.Duratio
 		if g.Quiet == 0 || !free(w) {
 			continue
 		}
+
 		if ratio := rate(w) / g.Quiet; g.Windows == 0 || ratio < g.Worst {
-			g.Worst, g.WorstAt = ratio, begin.Seconds()
+			g.Worst = ratio
+			g.WorstAt = begin.Seconds()
 		}
+
 		g.Windows++
 	}
+
 	return g
 }

@@ -32,17 +32,25 @@ func with(o *operation, f func(*operation)) *operation {
 
 func TestRegistersThatAreNotLinearizable(t *testing.T) {
 	t.Parallel()
+
 	lost := func(s settled) func(*operation) {
 		return func(o *operation) {
-			o.Outcome, o.Seen = unknown, register.Seen{}
+			o.Outcome = unknown
+			o.Seen = register.Seen{}
 			if s != "" {
-				o.Settled, o.SettledAt = s, o.Return+5
+				o.Settled = s
+				o.SettledAt = o.Return + 5
 			}
 		}
 	}
+
 	swap := func(id, from, to, old, value int64, swapped bool) *operation {
-		return with(reg(id, register.CompareAndSet, from, to, value), func(o *operation) { o.Old, o.Seen.Swapped = old, swapped })
+		return with(reg(id, register.CompareAndSet, from, to, value), func(o *operation) {
+			o.Old = old
+			o.Seen.Swapped = swapped
+		})
 	}
+
 	for _, c := range []struct {
 		name string
 		ops  []*operation
@@ -51,12 +59,32 @@ func TestRegistersThatAreNotLinearizable(t *testing.T) {
 		{"one after the other", []*operation{reg(1, register.Write, 0, 1, 1), reg(2, register.Read, 2, 3, 1)}, true},
 		{"a read of the past", []*operation{reg(1, register.Write, 0, 1, 1), reg(2, register.Write, 2, 3, 2), reg(3, register.Read, 4, 5, 1)}, false},
 		{"at once, in either order", []*operation{reg(1, register.Write, 0, 9, 1), reg(2, register.Write, 0, 9, 2), reg(3, register.Read, 10, 11, 1)}, true},
-		{"two orders", []*operation{reg(1, register.Write, 0, 9, 1), reg(2, register.Write, 0, 9, 2), reg(3, register.Read, 10, 11, 1), reg(4, register.Read, 12, 13, 2)}, false},
+		{
+			"two orders",
+			[]*operation{reg(1, register.Write, 0, 9, 1), reg(2, register.Write, 0, 9, 2), reg(3, register.Read, 10, 11, 1), reg(4, register.Read, 12, 13, 2)},
+			false,
+		},
 		{"a value from nowhere", []*operation{reg(1, register.Read, 0, 1, 7)}, false},
-		{"an unknown write may be seen late", []*operation{with(reg(1, register.Write, 0, 1, 0), lost("")), reg(2, register.Read, 2, 3, 0), reg(3, register.Read, 4, 5, 1)}, true},
-		{"but not undone", []*operation{with(reg(1, register.Write, 0, 1, 0), lost("")), reg(2, register.Read, 2, 3, 1), reg(3, register.Read, 4, 5, 0)}, false},
-		{"a write that is said to be aborted is not seen", []*operation{with(reg(1, register.Write, 0, 1, 0), lost(aborted)), reg(2, register.Read, 2, 3, 1)}, false},
-		{"one that is said to be committed was so by then", []*operation{with(reg(1, register.Write, 0, 1, 0), lost(committed)), reg(2, register.Read, 7, 8, 0), reg(3, register.Read, 9, 10, 1)}, false},
+		{
+			"an unknown write may be seen late",
+			[]*operation{with(reg(1, register.Write, 0, 1, 0), lost("")), reg(2, register.Read, 2, 3, 0), reg(3, register.Read, 4, 5, 1)},
+			true,
+		},
+		{
+			"but not undone",
+			[]*operation{with(reg(1, register.Write, 0, 1, 0), lost("")), reg(2, register.Read, 2, 3, 1), reg(3, register.Read, 4, 5, 0)},
+			false,
+		},
+		{
+			"a write that is said to be aborted is not seen",
+			[]*operation{with(reg(1, register.Write, 0, 1, 0), lost(aborted)), reg(2, register.Read, 2, 3, 1)},
+			false,
+		},
+		{
+			"one that is said to be committed was so by then",
+			[]*operation{with(reg(1, register.Write, 0, 1, 0), lost(committed)), reg(2, register.Read, 7, 8, 0), reg(3, register.Read, 9, 10, 1)},
+			false,
+		},
 		{"swaps in a row", []*operation{swap(1, 0, 1, 0, 0, true), swap(2, 2, 3, 1, 1, true), reg(3, register.Read, 4, 5, 2)}, true},
 		{"two swaps of one value", []*operation{swap(1, 0, 9, 0, 0, true), swap(2, 0, 9, 0, 0, true)}, false},
 		{"a swap that should have been made", []*operation{swap(1, 0, 1, 0, 0, false)}, false},
@@ -64,6 +92,7 @@ func TestRegistersThatAreNotLinearizable(t *testing.T) {
 	} {
 		bad := linear(c.ops)
 		require.Equal(t, c.ok, len(bad) == 0, "%s: %v", c.name, bad)
+
 		for _, v := range bad {
 			require.Equal(t, checkLinear, v.Check)
 			require.Contains(t, v.Detail, "operation", c.name)
@@ -74,10 +103,12 @@ func TestRegistersThatAreNotLinearizable(t *testing.T) {
 // The part of a history that is printed ends with what cannot be.
 func TestTheShortestPartIsFound(t *testing.T) {
 	t.Parallel()
+
 	var ops []*operation
 	for i := int64(1); i <= 200; i++ {
 		ops = append(ops, reg(i, register.Write, 10*i, 10*i+1, i), reg(1000+i, register.Read, 10*i+2, 10*i+3, i))
 	}
+
 	ops[120].Seen.Value = 61 // a write's answer, which says nothing
 	ops[121].Seen.Value = 60 // a read of the past
 	bad := linear(ops)
@@ -88,7 +119,8 @@ func TestTheShortestPartIsFound(t *testing.T) {
 
 func TestTurnsThatOverlap(t *testing.T) {
 	t.Parallel()
-	first, second := register.Life{Silo: 1, Run: 7, Activation: 3}, register.Life{Silo: 2, Run: 8, Activation: 1}
+	first := register.Life{Silo: 1, Run: 7, Activation: 3}
+	second := register.Life{Silo: 2, Run: 8, Activation: 1}
 	turn := func(op int64, by register.Life, from, to int64) register.Turn {
 		return register.Turn{Key: "r", Op: register.Op(op), Kind: register.Touch, Life: by, Start: from, End: to, Effective: true}
 	}
@@ -108,7 +140,8 @@ func TestTurnsThatOverlap(t *testing.T) {
 	ops := taken(paused...)
 	ops[1].Outcome = unknown
 	require.Empty(t, activations(paused, ops, 0), "an answer that nobody took does not count")
-	ops[1].Outcome, ops[1].Seen.By = done, second
+	ops[1].Outcome = done
+	ops[1].Seen.By = second
 	require.Empty(t, activations(paused, ops, 0), "the answer was that of another turn")
 
 	between := []register.Turn{turn(1, first, 0, 10), turn(3, second, 30, 31), turn(4, first, 40, 41), turn(5, second, 50, 51)}
@@ -121,37 +154,47 @@ func TestTurnsThatOverlap(t *testing.T) {
 
 func TestCommitsThatAreMixed(t *testing.T) {
 	t.Parallel()
-	first, second := register.Life{Silo: 1}, register.Life{Silo: 2}
+
+	first := register.Life{Silo: 1}
+	second := register.Life{Silo: 2}
 	var seq int64
 	write := func(by register.Life) register.Turn {
 		seq++
 		return register.Turn{Key: "r", Op: register.Op(seq), Kind: register.Write, Life: by, Seq: seq, Wrote: true, Effective: true}
 	}
+
 	good := []register.Turn{write(first), write(first), write(second), write(second)}
 	require.Empty(t, commits(good))
 	bad := append(good, write(first))
 	require.Len(t, commits(bad), 1)
+
 	bad[4].Wrote = false
 	require.Empty(t, commits(bad), "it has only read")
-	bad[4].Wrote, bad[4].Effective = true, false
+	bad[4].Wrote = true
+	bad[4].Effective = false
 	require.Empty(t, commits(bad), "it was not committed")
+
 	twice := append(good, good[3])
 	require.Len(t, commits(twice), 1, "one number, two commits")
 }
 
 func TestCallsOfWhoHasASuccessor(t *testing.T) {
 	t.Parallel()
-	first, second := register.Life{Silo: 1}, register.Life{Silo: 2}
+
+	first := register.Life{Silo: 1}
+	second := register.Life{Silo: 2}
 	var now int64
 	take := func(to register.Key, of register.Life) register.Turn {
 		now++
 		return register.Turn{Key: to, Op: register.Op(now), Kind: register.Take, From: "r", Of: of, Start: now, End: now, Effective: true}
 	}
+
 	good := []register.Turn{take("sink", first), take("sink", first), take("sink", second), take("other", first), take("sink", second)}
 	require.Empty(t, relays(good), "who takes knows of no successor that has not called it")
 	bad := append(slices.Clone(good), take("sink", first))
 	require.Len(t, relays(bad), 1)
 	require.Equal(t, checkRelays, relays(bad)[0].Check)
+
 	bad[5].From = "another"
 	require.Empty(t, relays(bad))
 }
@@ -171,7 +214,11 @@ func TestCallsThatAreNotAnswered(t *testing.T) {
 
 	late := []*operation{call(second+2*int64(lateBy), done)}
 	require.Empty(t, answered(late, []stall{{second - 5, second + int64(lateBy)}}), "nobody was there to take it")
-	require.Len(t, answered(late, []stall{{0, second}, {second, second + int64(lateBy) - 1}, {second + 2*int64(lateBy), 9 * second}}), 1, "somebody was there for long enough")
+	require.Len(t, answered(late, []stall{
+		{0, second},
+		{second, second + int64(lateBy) - 1},
+		{second + 2*int64(lateBy), 9 * second},
+	}), 1, "somebody was there for long enough")
 
 	h := newHistory()
 	o := &operation{Kind: register.Read, Key: "r"}
@@ -201,12 +248,14 @@ func TestErrorsAreClassified(t *testing.T) {
 
 func TestGoodputIsMeasuredAwayFromFaults(t *testing.T) {
 	t.Parallel()
+
 	var ops []*operation
 	at := func(from, to time.Duration, rate int) {
 		for d := from; d < to; d += time.Second / time.Duration(rate) {
 			ops = append(ops, &operation{Kind: register.Read, Return: int64(d), Outcome: done})
 		}
 	}
+
 	at(0, 10*time.Second, 100)             // quiet
 	at(10*time.Second, 30*time.Second, 1)  // faults, and 10 s more
 	at(30*time.Second, 40*time.Second, 80) // calm
@@ -215,17 +264,22 @@ func TestGoodputIsMeasuredAwayFromFaults(t *testing.T) {
 	require.InDelta(t, 100, g.Quiet, 1)
 	require.Equal(t, 6, g.Windows, "those that begin from 30 to 35 s")
 	require.InDelta(t, 0.8, g.Worst, 0.01)
-	require.Equal(t, 1, measureGoodput(ops, 0, []span{{9 * time.Second, 25 * time.Second, "a stalled disk"}}, 40*time.Second).Windows, "none lies within a fault")
+	require.Equal(t, 1, measureGoodput(ops, 0, []span{{9 * time.Second, 25 * time.Second, "a stalled disk"}}, 40*time.Second).Windows,
+		"none lies within a fault")
+
 	at(40*time.Second, 45*time.Second, 10)
 	require.InDelta(t, 0.1, measureGoodput(ops, 0, faults, 45*time.Second).Worst, 0.01, "it does not recover")
+
 	for _, o := range ops {
 		o.Outcome = refused
 	}
+
 	require.Zero(t, measureGoodput(ops, 0, faults, 40*time.Second).Windows, "to refuse everything is no goodput")
 }
 
 func TestViolationsNameTheLastFault(t *testing.T) {
 	t.Parallel()
+
 	faults := []span{{10, 12, "a cut"}, {15, 20, "a pause"}}
 	all := []violation{{At: 1005}, {At: 1014}, {At: 1030}, {}}
 	blame(all, 1000, faults)
@@ -237,6 +291,7 @@ func TestViolationsNameTheLastFault(t *testing.T) {
 
 func TestStallsAreSeen(t *testing.T) {
 	t.Parallel()
+
 	s := watchStalls()
 	require.Zero(t, stalled(s.end(), 0, 1))
 	all := []stall{{10, 20}, {30, 50}}

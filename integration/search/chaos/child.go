@@ -88,6 +88,7 @@ func spawn(log string, hear func(line []byte), args ...string) (*process, error)
 		return nil, err
 	}
 	defer file.Close()
+
 	p := &process{stops: make(chan struct{}, 1), needs: make(chan bool, 1)}
 	p.Process, err = child.Start(child.Options{Log: file, Take: func(line []byte) bool { return p.take(line, hear) }}, args...)
 	return p, err
@@ -99,16 +100,20 @@ func (s *member) start(ctx context.Context) error {
 	s.runs++
 	run := s.runs
 	s.mu.Unlock()
+
 	p, err := spawn(s.log, s.hear, append([]string{serveCommand}, append(s.args, "--journal", s.journal(run))...)...)
 	if err != nil {
 		return fmt.Errorf("start silo %d: %w", s.number, err)
 	}
+
 	s.mu.Lock()
 	s.proc = p
 	s.mu.Unlock()
+
 	if _, err := p.Hear(ctx, startWithin); err != nil {
 		return fmt.Errorf("silo %d does not serve: %w%s", s.number, err, s.tail())
 	}
+
 	return nil
 }
 
@@ -130,6 +135,7 @@ func (p *process) take(line []byte, hear func(line []byte)) bool {
 	default:
 		hear(line)
 	}
+
 	return true
 }
 
@@ -145,12 +151,14 @@ func (s *member) journal(run int) string {
 func (s *member) journals() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var all []string
 	for run := 1; run <= s.runs; run++ {
 		if _, err := os.Stat(s.journal(run)); err == nil { // a run that ended too early has made none
 			all = append(all, s.journal(run))
 		}
 	}
+
 	return all
 }
 
@@ -159,10 +167,12 @@ func (s *member) journals() []string {
 func (s *member) take() (*process, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p := s.proc
 	if p == nil {
 		return nil, fmt.Errorf("silo %d does not run", s.number)
 	}
+
 	s.proc = nil
 	select {
 	case <-p.Exited():
@@ -178,6 +188,7 @@ func (s *member) kill() error {
 	if err != nil {
 		return err
 	}
+
 	p.Kill()
 	return nil
 }
@@ -185,7 +196,7 @@ func (s *member) kill() error {
 // crash kills the process, and reports whether it was still running.
 func (s *member) crash() bool { return s.kill() == nil }
 
-// excused says whether the silo may end by itself: something was changed in what it has stored.
+// excused reports whether the silo may end by itself: something was changed in what it has stored.
 func (s *member) excused() bool { return s.damaged.Load() != nil }
 
 // stop asks the run to end, by SIGTERM, and returns when it has. Errors: *misbehaved.
@@ -194,11 +205,14 @@ func (s *member) stop() error {
 	if err != nil {
 		return err
 	}
+
 	if p.Signal(syscall.SIGTERM) != nil {
 		_ = p.Stop() // which says the same, where there are no signals. Its error is looked at below
 	}
+
 	limit := time.NewTimer(stopWithin)
 	defer limit.Stop()
+
 	select {
 	case <-p.Exited():
 		if exit := (*exec.ExitError)(nil); errors.As(p.Err(), &exit) {
@@ -213,6 +227,7 @@ func (s *member) stop() error {
 		case <-time.After(stacksWithin):
 			p.Kill()
 		}
+
 		return &misbehaved{s.number, fmt.Sprintf("did not stop within %v and was killed", stopWithin), s.tail(), false}
 	}
 }
@@ -226,6 +241,7 @@ func (s *member) signal(sig syscall.Signal) error {
 	if err := p.Signal(sig); err != nil {
 		return fmt.Errorf("signal %v to silo %d: %w", sig, s.number, err)
 	}
+
 	return nil
 }
 
@@ -239,8 +255,10 @@ func (s *member) stopInTurn(kind register.Kind) error {
 	if err := p.Tell(tellStop + string(kind)); err != nil {
 		return fmt.Errorf("silo %d: %w", s.number, err)
 	}
+
 	limit := time.NewTimer(2 * turnWithin)
 	defer limit.Stop()
+
 	select {
 	case <-p.stops:
 		return nil
@@ -259,6 +277,7 @@ func (s *member) alive() error {
 	if p == nil {
 		return nil
 	}
+
 	select {
 	case <-p.Exited():
 		return s.ended(p)
@@ -273,6 +292,7 @@ func (s *member) reason() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	lines := strings.Split(strings.TrimSpace(string(b)), "\n")
 	last := lines[max(0, len(lines)-300):] // a panic comes with stacks
 	for _, line := range last {
@@ -282,10 +302,12 @@ func (s *member) reason() string {
 			}
 		}
 	}
+
 	words := lines[len(lines)-1]
 	if _, rest, ok := strings.Cut(words, "] "); ok { // behind the arguments of the process
 		return rest
 	}
+
 	return words
 }
 
@@ -295,6 +317,7 @@ func (s *member) tail() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	lines := strings.Split(strings.TrimSpace(string(b)), "\n")
 	return fmt.Sprintf("the end of %s:\n%s", s.log, strings.Join(lines[max(0, len(lines)-15):], "\n"))
 }

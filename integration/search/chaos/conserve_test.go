@@ -22,6 +22,7 @@ func kept() ([]*operation, *finalState) {
 		op(6, count, "v", done), op(7, count, "v", unknown), op(8, count, "v", refused),
 		move(11, done, ""), move(12, unknown, committed), move(13, unknown, aborted), move(14, refused, ""), move(15, unknown, ""),
 	}
+
 	same := func() map[string]map[string]uint64 {
 		return map[string]map[string]uint64{"chaos.added": {"v": 1}, "chaos.counted": {"v": 2}}
 	}
@@ -43,7 +44,10 @@ func TestWhatIsLostOrMadeTwice(t *testing.T) {
 		want  check
 	}{
 		{"all is well", func([]*operation, *finalState) {}, ""},
-		{"what is unknown was done", func(_ []*operation, r *finalState) { r.sets["v"], r.counts["v"] = []int64{1, 2}, 2 }, ""},
+		{"what is unknown was done", func(_ []*operation, r *finalState) {
+			r.sets["v"] = []int64{1, 2}
+			r.counts["v"] = 2
+		}, ""},
 		{"what was removed came back", func(_ []*operation, r *finalState) { r.sets["v"] = []int64{1, 4} }, ""},
 		{"an add is lost", func(_ []*operation, r *finalState) { r.sets["v"] = nil }, checkSets},
 		{"an element is there twice", func(_ []*operation, r *finalState) { r.sets["v"] = []int64{1, 1} }, checkSets},
@@ -53,23 +57,28 @@ func TestWhatIsLostOrMadeTwice(t *testing.T) {
 		{"a count is made twice", func(_ []*operation, r *finalState) { r.counts["v"] = 3 }, checkCounters},
 		{"money is lost", func(_ []*operation, r *finalState) { r.balances["b"]-- }, checkTransfers},
 		{"a transfer is lost", func(_ []*operation, r *finalState) {
-			r.journals["a"], r.sent["a"] = r.journals["a"][:1], 1
+			r.journals["a"] = r.journals["a"][:1]
+			r.sent["a"] = 1
 			r.balances["a"], r.balances["b"] = deposit-110, deposit+110
 		}, checkTransfers},
 		{"a transfer that was said to be aborted has had its effect", func(ops []*operation, r *finalState) {
-			r.journals["a"], r.sent["a"] = append(r.journals["a"], noteOf(ops[10])), 3
+			r.journals["a"] = append(r.journals["a"], noteOf(ops[10]))
+			r.sent["a"] = 3
 			r.balances["a"], r.balances["b"] = deposit-360, deposit+360
 		}, checkTransfers},
 		{"one of unknown fate has", func(ops []*operation, r *finalState) {
-			r.journals["a"], r.sent["a"] = append(r.journals["a"], noteOf(ops[12])), 3
+			r.journals["a"] = append(r.journals["a"], noteOf(ops[12]))
+			r.sent["a"] = 3
 			r.balances["a"], r.balances["b"] = deposit-380, deposit+380
 		}, ""},
 		{"the counter and the journal of one block differ", func(_ []*operation, r *finalState) { r.sent["a"] = 3 }, checkTransfers},
 		{"a note from nowhere", func(_ []*operation, r *finalState) {
-			r.journals["b"], r.sent["b"] = []string{"99 b a 5"}, 1
+			r.journals["b"] = []string{"99 b a 5"}
+			r.sent["b"] = 1
 		}, checkTransfers},
 		{"a note in two journals", func(_ []*operation, r *finalState) {
-			r.journals["b"], r.sent["b"] = r.journals["a"][:1], 1
+			r.journals["b"] = r.journals["a"][:1]
+			r.sent["b"] = 1
 		}, checkTransfers},
 		{"replicas differ", func(_ []*operation, r *finalState) { r.replicas["s2"]["chaos.added"]["v"] = 9 }, checkConvergence},
 		{"a replica lacks a variable", func(_ []*operation, r *finalState) { delete(r.replicas["s3"]["chaos.counted"], "v") }, checkConvergence},
@@ -82,6 +91,7 @@ func TestWhatIsLostOrMadeTwice(t *testing.T) {
 			require.Empty(t, bad, c.name)
 			continue
 		}
+
 		require.NotEmpty(t, bad, c.name)
 		for _, v := range bad {
 			require.Equal(t, c.want, v.Check, "%s: %s", c.name, v.Detail)
@@ -91,6 +101,7 @@ func TestWhatIsLostOrMadeTwice(t *testing.T) {
 
 func TestVariablesAreComparedAmongTheirReplicas(t *testing.T) {
 	t.Parallel()
+
 	with := func(hashes ...uint64) map[string]map[string]map[string]uint64 {
 		all := map[string]map[string]map[string]uint64{"a": {}, "b": {}, "c": {}, "d": {}}
 		for i, hash := range hashes {

@@ -34,6 +34,7 @@ func contending(ctx context.Context, e *experiment) error {
 		c.lasted /= 4
 	}
 	defer func() { c.sum(e.report) }()
+
 	return c.run(ctx, e, &run{}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error { return r.contend(ctx, c.lasted, 12, 30) }
 	})
@@ -45,6 +46,7 @@ func (c *contentions) sum(r *report.Report) {
 	if c.result != nil {
 		n = c.result.Walked
 	}
+
 	r.Require("contended blocks: transactions over lists that were checked", float64(n), ">= 1", n > 0)
 	r.Figure("contended blocks: transactions in a second", float64(n)/c.lasted.Seconds())
 }
@@ -56,6 +58,7 @@ func (r *run) contend(ctx context.Context, lasts time.Duration, sets, rushing in
 	if r.began.IsZero() {
 		r.began = began
 	}
+
 	var callers sync.WaitGroup
 	for i := range contenders {
 		callers.Go(func() {
@@ -65,11 +68,14 @@ func (r *run) contend(ctx context.Context, lasts time.Duration, sets, rushing in
 					c.mark()
 					continue
 				}
+
 				if c.random.IntN(100) < rushing {
 					c.do(r.load.walks.drawRush(c.random))
 					continue
 				}
-				a, b := c.random.IntN(contendedLists), c.random.IntN(contendedLists)
+
+				a := c.random.IntN(contendedLists)
+				b := c.random.IntN(contendedLists)
 				key := r.load.walks.key(a, 1)
 				c.do(&operation{
 					Kind: walk, Own: true, Key: string(key),
@@ -78,6 +84,7 @@ func (r *run) contend(ctx context.Context, lasts time.Duration, sets, rushing in
 			}
 		})
 	}
+
 	callers.Wait()
 	return context.Cause(ctx)
 }

@@ -51,10 +51,14 @@ type side struct {
 func cutting(ctx context.Context, e *experiment) error {
 	c := &cuts{}
 	defer func() { c.sum(e.report) }()
-	rounds, lasts := 2, 12*time.Second
+
+	rounds := 2
+	lasts := 12 * time.Second
 	if e.short {
-		rounds, lasts = 1, 8*time.Second
+		rounds = 1
+		lasts = 8 * time.Second
 	}
+
 	return c.run(ctx, e, &run{places: 2}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r.began = time.Now()
@@ -62,15 +66,18 @@ func cutting(ctx context.Context, e *experiment) error {
 			if err != nil {
 				return err
 			}
+
 			one, err := r.startChildClient(ctx, silos+2)
 			if err != nil {
 				return err
 			}
+
 			for round := range rounds {
 				if err := c.round(ctx, r, most, one, round, lasts); err != nil {
 					return err
 				}
 			}
+
 			return nil
 		}
 	})
@@ -82,14 +89,18 @@ func (c *cuts) round(ctx context.Context, r *run, most, one *childClient, round 
 	if err != nil {
 		return err
 	}
+
 	victim, err := r.leader(ctx)
 	if err != nil {
 		return err
 	}
+
 	s := side{who: "leader"}
 	if round%2 == 0 {
-		s.who, victim = "follower", victim%silos+1
+		s.who = "follower"
+		victim = victim%silos + 1
 	}
+
 	var its, theirs []int
 	for i := range spreadOver {
 		if at[i] == int64(victim) {
@@ -98,6 +109,7 @@ func (c *cuts) round(ctx context.Context, r *run, most, one *childClient, round 
 			theirs = append(theirs, i)
 		}
 	}
+
 	r.isolate(victim, most, one)
 	s.at = register.Now()
 	r.say("%s: silo %d is cut off, the %s", r.name, victim, s.who)
@@ -113,8 +125,10 @@ func (c *cuts) round(ctx context.Context, r *run, most, one *childClient, round 
 	r.heal(victim, round%2 == 1, most, one)
 	s.converged, s.disputed = r.agree(ctx, most, one)
 	r.say("%s: healed: replicas are equal after %v, %d of %d grains are disputed", r.name, s.converged.Round(time.Millisecond), s.disputed, agreed)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.sides = append(c.sides, s)
 	return context.Cause(ctx)
 }
@@ -127,8 +141,10 @@ func (r *run) isolate(silo int, most, one *childClient) {
 			others = append(others, s)
 		}
 	}
+
 	one.reaches(r, silo)
 	most.reaches(r, others...)
+
 	for _, other := range others {
 		r.fabric.cut(pair{silo, other})
 		r.fabric.cut(pair{other, silo})
@@ -143,6 +159,7 @@ func (r *run) heal(silo int, lose bool, clients ...*childClient) {
 			r.fabric.mend(pair{s, silo}, lose)
 		}
 	}
+
 	for _, c := range clients {
 		c.reaches(r)
 	}
@@ -158,6 +175,7 @@ func touching(stop <-chan struct{}, c *childClient, of []int, callers int) (all 
 				return
 			case <-time.After(5 * time.Millisecond):
 			}
+
 			o := &operation{Client: -1, Kind: register.Touch, Key: string(bystanderKey(of[i%len(of)]))}
 			_ = c.call(o, cutWithin) // it is in the operation
 			mu.Lock()
@@ -165,6 +183,7 @@ func touching(stop <-chan struct{}, c *childClient, of []int, callers int) (all 
 			mu.Unlock()
 		}
 	})
+
 	return all
 }
 
@@ -178,11 +197,13 @@ func changing(stop <-chan struct{}, c *childClient, callers int) (all []*operati
 				return
 			case <-time.After(20 * time.Millisecond):
 			}
+
 			key := string(variableKey(i % variables))
 			add := &operation{Client: -1, Kind: addToSet, Key: key}
 			added := c.call(add, cutWithin)
 			read := &operation{Client: -1, Kind: readSet, Key: key, Item: add.Item}
 			saw := c.call(read, cutWithin)
+
 			mu.Lock()
 			all = append(all, add, read)
 			if added == nil && saw == nil && !read.Seen.Swapped {
@@ -191,6 +212,7 @@ func changing(stop <-chan struct{}, c *childClient, callers int) (all []*operati
 			mu.Unlock()
 		}
 	})
+
 	return all, lost
 }
 
@@ -198,14 +220,17 @@ func changing(stop <-chan struct{}, c *childClient, callers int) (all []*operati
 func (r *run) agree(ctx context.Context, most, one *childClient) (converged time.Duration, disputed int) {
 	ctx, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
+
 	begin := time.Now()
-	converged, disputed = -1, agreed
+	converged = -1
+	disputed = agreed
 	for ctx.Err() == nil && (converged < 0 || disputed > 0) {
 		if converged < 0 {
 			if all, err := r.load.clients[0].Audit(ctx); err == nil && len(all) == r.running() && len(apart(all)) == 0 {
 				converged = time.Since(begin)
 			}
 		}
+
 		disputed = 0
 		var mu sync.Mutex
 		each(agreed, func(i int) {
@@ -215,14 +240,17 @@ func (r *run) agree(ctx context.Context, most, one *childClient) (converged time
 				o := &operation{Client: -1, Kind: register.Touch, Key: string(bystanderKey(i))}
 				same = same && c.call(o, cutWithin) == nil && o.Seen.By == direct.By
 			}
+
 			if !same {
 				mu.Lock()
 				disputed++
 				mu.Unlock()
 			}
 		})
+
 		hold(ctx, 100*time.Millisecond)
 	}
+
 	return converged, disputed
 }
 
@@ -232,11 +260,13 @@ func (s *side) lastAnswer() (last time.Duration) {
 	if len(s.cut) == 0 {
 		return math.MaxInt64
 	}
+
 	for _, o := range s.cut {
 		if o.Outcome == done {
 			last = max(last, time.Duration(o.Return-s.at))
 		}
 	}
+
 	return last
 }
 
@@ -256,19 +286,24 @@ func (s *side) takenOver() []time.Duration {
 			first[o.Key] = math.MaxInt64
 		}
 	}
+
 	all := make([]time.Duration, 0, len(first))
 	for _, d := range first {
 		all = append(all, d)
 	}
+
 	return all
 }
 
 func (c *cuts) sum(r *report.Report) {
 	c.runs.sum(r, "cut 2 + 1")
 	s := &report.Section{
-		Title:   "one of three silos is cut off: what clients see on either side",
-		Columns: report.Row{"cut off", "last answer there", "refused after", "unknown", "untyped", "variables there", "failed", "its grains elsewhere, p50", "p99", "converged"},
+		Title: "one of three silos is cut off: what clients see on either side",
+		Columns: report.Row{
+			"cut off", "last answer there", "refused after", "unknown", "untyped", "variables there", "failed", "its grains elsewhere, p50", "p99", "converged",
+		},
 	}
+
 	seen := len(c.sides) > 0
 	var last, slowest, converged time.Duration
 	refusals := math.MaxInt // by type, the least of a side
@@ -288,16 +323,21 @@ func (c *cuts) sum(r *report.Report) {
 		unheld += len(failed(theirs))
 		times := spreadOf(side.takenOver())
 		slowest = max(slowest, times.p99)
-		if converged = max(converged, side.converged); side.converged < 0 {
+		converged = max(converged, side.converged)
+		if side.converged < 0 {
 			converged = math.MaxInt64
 		}
+
 		disputed += side.disputed
 		s.Rows = append(s.Rows, report.Row{
-			side.who, side.lastAnswer().Round(time.Millisecond), how[refused], how[unknown], how[untyped] + how[unanswered], len(side.variables), len(failed(side.variables)),
+			side.who, side.lastAnswer().Round(time.Millisecond), how[refused], how[unknown],
+			how[untyped] + how[unanswered], len(side.variables), len(failed(side.variables)),
 			times.p50.Round(time.Millisecond), times.p99.Round(time.Millisecond), side.converged.Round(time.Millisecond),
 		})
+
 		s.Notes = append(s.Notes, notesOf(append(failed(side.variables), failed(theirs)...))...)
 	}
+
 	r.Sections = append(r.Sections, s)
 	const name = "cut 2 + 1: "
 	r.Require(name+"the one answers for exclusive grains until, s", last.Seconds(), fmt.Sprintf("<= %v", leaseTime.Seconds()), seen && last <= leaseTime)
@@ -306,8 +346,10 @@ func (c *cuts) sum(r *report.Report) {
 	r.Figure(name+"of those that it refused, not known to be not executed", float64(soft))
 	r.Require(name+"writes and reads of variables at the one that failed", float64(unserved+lost), "0", changes > 0 && unserved+lost == 0)
 	r.Figure(name+"writes and reads of variables at the one", float64(changes))
-	r.Require(name+fmt.Sprintf("calls at the two that failed: of their grains, and of the one's after %v", takeoverAtMost), float64(unheld), "0", served > 0 && unheld == 0)
+	r.Require(name+fmt.Sprintf("calls at the two that failed: of their grains, and of the one's after %v", takeoverAtMost),
+		float64(unheld), "0", served > 0 && unheld == 0)
 	r.Figure(name+"99 % of the one's grains answer at the two within, s", slowest.Seconds())
-	r.Require(name+"healed: replicas are equal after, s", converged.Seconds(), fmt.Sprintf("<= %v", convergeWithin.Seconds()), seen && converged <= convergeWithin)
+	r.Require(name+"healed: replicas are equal after, s", converged.Seconds(),
+		fmt.Sprintf("<= %v", convergeWithin.Seconds()), seen && converged <= convergeWithin)
 	r.Require(name+"healed: grains that have not one holder", float64(disputed), "0", seen && disputed == 0)
 }

@@ -46,22 +46,27 @@ func (r *run) damage(ctx context.Context, s *member, random uint64, down time.Du
 		r.revive(ctx, s)
 		err = s.stop()
 	}
+
 	if err != nil {
 		r.revive(ctx, s)
 		return err
 	}
+
 	changed, err := baddisk.FlipByte(s.dir, rand.New(rand.NewPCG(random, 0)))
 	if err != nil {
 		r.revive(ctx, s)
 		return err
 	}
+
 	f := flip{Silo: s.number, Flip: changed}
 	s.damaged.Store(&f)
+
 	defer func() { // it may refuse later, too
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.result.Flips = append(r.result.Flips, &f)
 	}()
+
 	hold(ctx, down)
 	r.revive(ctx, s)
 	if p := s.current(); p != nil {
@@ -72,11 +77,12 @@ func (r *run) damage(ctx context.Context, s *member, random uint64, down time.Du
 		case <-ctx.Done():
 		}
 	}
+
 	r.say("%s: %v", r.name, f)
 	return nil
 }
 
-// needsItsDirectory says whether a silo has warned, since it last began to serve, that only its disk has some writes.
+// needsItsDirectory reports whether a silo has warned, since it last began to serve, that only its disk has some writes.
 func (s *member) needsItsDirectory() bool {
 	b, _ := os.ReadFile(s.log) // no log, no warning
 	log := string(b)
@@ -92,6 +98,7 @@ func (r *run) replace(ctx context.Context, s *member, refusal error) error {
 	if hangs || crashed(f.Refused) {
 		r.violate(found(checkDamage, "%v: it must say what is wrong and end: %v", *f, refusal))
 	}
+
 	return r.startEmpty(ctx, s)
 }
 
@@ -109,6 +116,7 @@ func (r *run) replaceDamaged(ctx context.Context) {
 			return
 		case <-time.After(refusedWithin / 4):
 		}
+
 		r.taking.Lock()
 		r.replaceEnded(ctx)
 		r.taking.Unlock()
@@ -134,6 +142,7 @@ func (r *run) startEmpty(ctx context.Context, s *member) error {
 	if err := os.RemoveAll(s.dir); err != nil {
 		return err
 	}
+
 	return s.start(ctx)
 }
 
@@ -141,11 +150,13 @@ func (r *run) startEmpty(ctx context.Context, s *member) error {
 func (r *run) remove(ctx context.Context, s *member) error {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
+
 	o, err := cluster.Operate(ctx, cluster.Config{Silos: r.join(), Logger: quiet(io.Discard), TrustNetwork: true}, "")
 	if err != nil {
 		return err
 	}
-	defer o.Close()    // what was ordered goes on
+	defer o.Close() // what was ordered goes on
+
 	const force = true // it may count as alive for a moment
 	return o.Remove(ctx, r.addrs[s.number-1], force, nil)
 }
@@ -155,19 +166,24 @@ func (r *run) cutPower(ctx context.Context, down time.Duration) error {
 	if r.disk == nil {
 		return baddisk.ErrNoImage
 	}
+
 	r.history.lose(true)
 	if err := r.disk.Cut(); err != nil {
 		return err
 	}
+
 	each(len(r.silos), func(i int) { r.silos[i].crash() })
 	hold(ctx, down)
 	err := r.disk.Restore()
 	r.history.lose(false)
+
 	if err != nil {
 		return err
 	}
+
 	begin := time.Now()
 	each(r.size(), func(i int) { r.revive(ctx, r.silos[i]) })
 	r.say("%s: power is back, all serve after %v", r.name, time.Since(begin).Round(time.Millisecond))
+
 	return nil
 }

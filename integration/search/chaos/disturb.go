@@ -20,6 +20,7 @@ func runSeed(ctx context.Context, r *run) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	res.Goodput = measureGoodput(r.ops, r.began.UnixNano(), r.spans, r.duration+r.overtime)
 	return res, nil
 }
@@ -32,22 +33,26 @@ func (r *run) disturb(ctx context.Context) error {
 		schedule = brisk.plan(r.seed, r.duration, r.size())
 		r.load.pace = newPace(r.duration)
 	}
+
 	return r.underLoad(ctx, func(ctx context.Context) error {
 		r.load.addCallers(r.seed, rushers, (*caller).rush)
 		r.load.addCallers(r.seed, raisers, (*caller).raise)
 		if r.placed {
 			r.load.addCallers(r.seed, colliders, (*caller).collide)
 		}
+
 		if r.paced {
 			r.load.callers.Go(r.load.deal)
 			r.load.addCallers(r.seed, pacedCallers, (*caller).runPaced)
 		}
+
 		r.faulting.Go(func() { r.replaceDamaged(ctx) })
 		for _, f := range schedule {
 			if f.Kind == restored {
 				r.prepareCopy(ctx, f)
 			}
 		}
+
 		r.say("%s: load for %v, %d faults", r.name, r.duration, len(schedule))
 		var injecting sync.WaitGroup
 		for _, f := range schedule {
@@ -57,11 +62,13 @@ func (r *run) disturb(ctx context.Context) error {
 			}
 			injecting.Go(func() { r.inject(ctx, f) })
 		}
+
 		injecting.Wait()
 		if late := r.calmUntil() - r.duration; late > 0 && ctx.Err() == nil {
 			r.say("%s: %v longer, for the calm: the last fault ended late", r.name, late.Round(time.Millisecond))
 			r.overtime = late
 		}
+
 		hold(ctx, time.Until(r.began.Add(r.duration+r.overtime)))
 		return context.Cause(ctx)
 	})
@@ -71,9 +78,11 @@ func (r *run) disturb(ctx context.Context) error {
 func (r *run) calmUntil() (until time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, s := range r.spans {
 		until = max(until, s.end+settling+window+time.Second)
 	}
+
 	return until
 }
 
@@ -84,14 +93,17 @@ func (r *run) inject(ctx context.Context, f fault) {
 		defer r.taking.Unlock()
 		r.replaceEnded(ctx)
 	}
+
 	if f.Kind == killedLead {
 		leader, err := r.eitherLeader(ctx)
 		if err != nil {
 			r.missed(f, err)
 			return
 		}
+
 		f.Silo = leader
 	}
+
 	begin := time.Since(r.began)
 	r.say("%s: %v", r.name, f)
 	err := r.make(ctx, f)
@@ -109,8 +121,10 @@ func (r *run) inject(ctx context.Context, f fault) {
 		r.missed(f, err)
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.result.Faults[f.Kind]++
 	r.spans = append(r.spans, span{begin, time.Since(r.began), f.what()})
 }
@@ -135,21 +149,26 @@ func (r *run) make(ctx context.Context, f fault) error {
 		for _, w := range f.Ways {
 			r.fabric.cut(w)
 		}
+
 		hold(ctx, f.For)
 		for _, w := range f.Ways {
 			r.fabric.mend(w, f.Lose)
 		}
+
 		return nil
 	case delayed:
 		for _, w := range f.Ways {
 			r.fabric.slow(w, f.Delay, f.Jitter)
 		}
+
 		hold(ctx, f.For)
 		for _, w := range f.Ways {
 			r.fabric.slow(w, 0, 0)
 		}
+
 		return nil
 	}
+
 	if f.Kind == powerCut {
 		for _, s := range r.silos {
 			s.fault.Lock()
@@ -157,15 +176,19 @@ func (r *run) make(ctx context.Context, f fault) error {
 		}
 		return r.cutPower(ctx, f.For)
 	}
+
 	if f.Kind == lostZone {
 		return r.loseZone(ctx, f)
 	}
+
 	s := r.silos[f.Silo-1]
 	if f.Kind == restored {
 		return r.restore(ctx, s, f)
 	}
+
 	s.fault.Lock()
 	defer s.fault.Unlock()
+
 	switch f.Kind {
 	case killed, killedLead:
 		return r.kill(ctx, s, f)
@@ -185,6 +208,7 @@ func (r *run) make(ctx context.Context, f fault) error {
 				err = s.stopInTurn(f.Turn)
 			}
 		}
+
 		if err != nil {
 			return err
 		}
@@ -193,6 +217,7 @@ func (r *run) make(ctx context.Context, f fault) error {
 			return err
 		}
 	}
+
 	hold(ctx, f.For)
 	return s.signal(sigCont)
 }
@@ -209,16 +234,20 @@ func (r *run) kill(ctx context.Context, s *member, f fault) error {
 	if f.Kind == killedLead {
 		who = "leader"
 	}
+
 	if err := s.kill(); err != nil {
 		r.revive(ctx, s)
 		return err
 	}
+
 	now := time.Now()
 	took, all := r.load.recovery(at, s.number, now, takeoverWithin)
 	hold(ctx, f.For-time.Since(now))
 	r.revive(ctx, s)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.result.Takeover[who] = append(r.result.Takeover[who], took...)
 	r.result.AfterKill = append(r.result.AfterKill, all)
 	return nil

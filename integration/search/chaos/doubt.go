@@ -39,35 +39,44 @@ var (
 func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*blockInDoubt, error) {
 	d := &blockInDoubt{r: r}
 	var err error
-	if d.from, err = r.startChildClient(ctx, silos+1); err != nil {
+	d.from, err = r.startChildClient(ctx, silos+1)
+	if err != nil {
 		return nil, err
 	}
-	if d.by, err = r.startChildClient(ctx, silos+2); err != nil {
+
+	d.by, err = r.startChildClient(ctx, silos+2)
+	if err != nil {
 		return nil, err
 	}
+
 	// The ledger's leader is not known here. If the client reaches the leader, the block commits, and the next try uses
 	// another silo. Each silo is tried twice, because a busy machine may be too slow to submit the block.
 	for try := range 2 * silos {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
+
 		silo := try%silos + 1
-		if d.operation = opAt(silo); d.operation == nil {
+		d.operation = opAt(silo)
+		if d.operation == nil {
 			continue
 		}
 		if err := d.arrive(); err != nil {
 			return nil, err
 		}
+
 		d.cut(silo)
 		err := d.from.call(d.operation, doubtWithin)
 		if d.Outcome == unknown && !d.Block.IsZero() {
 			return d, nil
 		}
+
 		d.mend()
 		if err != nil {
 			r.say("%s: a block that was to end in doubt: %v", r.name, err)
 		}
 	}
+
 	return nil, errNoDoubt
 }
 
@@ -104,10 +113,12 @@ func (d *blockInDoubt) ask() error {
 	if err := d.by.call(o, askWithin); err != nil {
 		return fmt.Errorf("ask what became of block %v: %w", d.Block, err)
 	}
+
 	d.r.history.settle(d.operation, o.Result)
 	if o.Result != txn.Aborted {
 		return fmt.Errorf("block %v: %w: %v", d.Block, errNotAborted, o.Result)
 	}
+
 	return nil
 }
 
@@ -120,17 +131,20 @@ func (r *run) readAborted(ctx context.Context) error {
 				return &operation{Client: -1, Kind: register.Write, Key: key, Own: true}
 			}
 		}
+
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
 	err = d.ask()
 	if err == nil {
 		// The register has been told that the block is submitted, and hears from nobody else than who has begun
 		// it what became of it.
 		err = d.by.call(&operation{Client: -1, Kind: register.Read, Key: d.Key}, answerWithin)
 	}
+
 	d.mend()
 	return errors.Join(err, d.arrive())
 }
@@ -143,15 +157,18 @@ func (r *run) askBeforeCommit(ctx context.Context) error {
 				return &operation{Client: -1, Kind: transfer, Key: key, To: string(accountKey((i + 1) % accounts)), Amount: 1, Own: true}
 			}
 		}
+
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
 	err = d.ask()
 	d.mend()
 	err = errors.Join(err, d.arrive())
 	hold(ctx, time.Second) // for what has arrived to be done
+
 	return err
 }
 

@@ -36,7 +36,7 @@ const (
 	raise   register.Kind = "raise"   // of a tally; Seen.Value is its answer
 )
 
-// placedIn says whether a seed keeps lists, accounts and tallies with their ledgers.
+// placedIn reports whether a seed keeps lists, accounts and tallies with their ledgers.
 func (o *options) placedIn(seed uint64) bool { return o.placed || !o.paced && seed%2 == 0 }
 
 // siloTunings returns the tunings for the silos. With placed grains it lets a silo return to serial execution soon. The
@@ -70,15 +70,18 @@ func (w *walks) drawCollision(r *rand.Rand) *operation {
 			near = append(near, at)
 		}
 	}
+
 	places := []int{hottest, near[r.IntN(len(near))]}
 	if r.IntN(2) == 0 {
 		slices.Reverse(places)
 	}
+
 	o := &operation{Kind: collide}
 	for _, at := range places {
 		key := w.key(at, 1)
 		o.Steps = append(o.Steps, lists.Step{Key: key}, lists.Step{Key: key, Append: 1})
 	}
+
 	o.Key = string(o.Steps[0].Key)
 	return o
 }
@@ -94,11 +97,14 @@ func (c *caller) raise() {
 func (r *run) raiseUntil(ctx context.Context) error {
 	r.load.addCallers(r.seed, raisers, (*caller).raise)
 	defer r.load.end()
+
 	for begin := time.Now(); time.Since(begin) < time.Minute && ctx.Err() == nil; {
-		if hold(ctx, 2*time.Second); r.mutate == "" || len(earlyTurns(r.history.ended())) > 0 {
+		hold(ctx, 2*time.Second)
+		if r.mutate == "" || len(earlyTurns(r.history.ended())) > 0 {
 			break
 		}
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -110,6 +116,7 @@ func earlyTurns(ops []*operation) (bad []violation) {
 			bad = append(bad, foundAt(o.Return, checkTurns, "%s: %d other turns began before operation %d had ended its own", o.Key, o.Seen.Value, o.ID))
 		}
 	}
+
 	return bad
 }
 
@@ -124,9 +131,11 @@ func reportSerial(ctx context.Context, metrics http.Handler, stdout io.Writer) {
 		if _, err := fmt.Sscan(rest, &n); err != nil {
 			continue // the silo joins again
 		}
+
 		if n > told {
 			fmt.Fprintf(stdout, "%s%.0f\n", saysInLane, n-told)
 		}
+
 		told = n
 	}
 }
@@ -144,6 +153,7 @@ func sumEarly(r *report.Report, o *options, results []*result) {
 	requireOfEach(r, "turns of the tally that were checked", results, o.share(shapesPerMinute), func(res *result) int { return res.Raised })
 	placed := slices.DeleteFunc(slices.Clone(results), func(res *result) bool { return !o.placedIn(res.Seed) })
 	r.Figure("seeds with grains that are placed with their ledgers", float64(len(placed)))
+
 	if len(placed) > 0 {
 		requireOfEach(r, "attempts in the lane, with placed grains", placed, o.share(shapesPerMinute), func(res *result) int { return res.InLane })
 	}

@@ -20,7 +20,9 @@ func TestTurnsThatWereNotKept(t *testing.T) {
 
 func TestCollisionsReadTheHottestListBeforeTheyAppend(t *testing.T) {
 	t.Parallel()
-	w, r := &walks{ledgers: 6}, rand.New(rand.NewPCG(1, 2))
+
+	w := &walks{ledgers: 6}
+	r := rand.New(rand.NewPCG(1, 2))
 	for range fullList - 1 { // no list is replaced
 		o := w.drawCollision(r)
 		a, b := o.Steps[0].Key, o.Steps[2].Key

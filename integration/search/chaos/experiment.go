@@ -57,9 +57,11 @@ func chosen(only string) (map[string]bool, error) {
 	for _, name := range names() {
 		known[name] = true
 	}
+
 	if only == "" {
 		return known, nil
 	}
+
 	want := map[string]bool{}
 	for _, name := range strings.Split(only, ",") {
 		if !known[name] {
@@ -67,6 +69,7 @@ func chosen(only string) (map[string]bool, error) {
 		}
 		want[name] = true
 	}
+
 	return want, nil
 }
 
@@ -91,11 +94,14 @@ func (e *experiment) perform(ctx context.Context, keep bool) error {
 	e.say("%s: %s", e.name, e.about)
 	ctx, cancel := context.WithTimeoutCause(ctx, e.bound, fmt.Errorf("it has taken %v, which is its limit", e.bound))
 	defer cancel()
+
 	before := len(e.report.Bars)
 	err := e.do(ctx, e)
+
 	for _, b := range e.report.Bars[before:] {
 		keep = keep || !b.OK
 	}
+
 	if keep || err != nil {
 		if len(e.dirs) > 0 {
 			e.report.Sections = append(e.report.Sections, &report.Section{
@@ -103,11 +109,14 @@ func (e *experiment) perform(ctx context.Context, keep bool) error {
 				Notes: []string{"once more: go run -tags faults ./integration/search/chaos --only " + e.name + ledgersFlag(e.ledgers) + tuningsFlag(e.tunings)},
 			})
 		}
+
 		return err
 	}
+
 	for _, dir := range e.dirs {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
+
 	return err
 }
 
@@ -129,10 +138,17 @@ func (k *runs) run(ctx context.Context, e *experiment, r *run, script func(*run)
 	if err != nil {
 		return err
 	}
+
 	e.dirs = append(e.dirs, dir)
-	r.name, r.seed, r.mutate, r.dir, r.say = e.name, e.seed, e.mutate, dir, e.say
-	r.ledgers, r.tunings = cmp.Or(e.ledgers, r.ledgers), e.tunings
+	r.name = e.name
+	r.seed = e.seed
+	r.mutate = e.mutate
+	r.dir = dir
+	r.say = e.say
+	r.ledgers = cmp.Or(e.ledgers, r.ledgers)
+	r.tunings = e.tunings
 	k.result, err = r.perform(ctx, script(r))
+
 	return errors.Join(err, r.dropData())
 }
 
@@ -150,10 +166,12 @@ func (k *runs) sum(r *report.Report, name string) {
 	if k.result != nil {
 		n = len(k.result.Violations)
 	}
+
 	r.Require(name+": violations of any check", float64(n), "0", k.result != nil && n == 0)
 	if n == 0 {
 		return
 	}
+
 	s := &report.Section{Title: name + ": violations", Columns: report.Row{"violations"}, Rows: []report.Row{{n}}}
 	for i, v := range k.result.Violations {
 		if i == shownViolations {
@@ -162,5 +180,6 @@ func (k *runs) sum(r *report.Report, name string) {
 		}
 		s.Notes = append(s.Notes, fmt.Sprintf("VIOLATION: %s:\n    %s", v.Check, v.Detail))
 	}
+
 	r.Sections = append(r.Sections, s)
 }

@@ -18,25 +18,31 @@ func missed(r *report.Report) (names []string) {
 			names = append(names, b.Bar)
 		}
 	}
+
 	return names
 }
 
 func TestPhasesAreChosen(t *testing.T) {
 	t.Parallel()
+
 	all, err := chosen("")
 	require.NoError(t, err)
 	require.Len(t, all, len(phases)+1)
+
 	some, err := chosen("seeds,cut")
 	require.NoError(t, err)
 	require.Equal(t, map[string]bool{"seeds": true, "cut": true}, some)
+
 	_, err = chosen("everything")
 	require.ErrorContains(t, err, "placement", "it says what there is")
+
 	for _, s := range scenarios {
 		var stderr bytes.Buffer
 		o, code := parse([]string{"--mutate", string(s.fault)}, &stderr)
 		require.Equal(t, report.ExitMeasured, code, stderr.String())
 		require.Equal(t, map[string]bool{s.phaseName(): true}, o.only)
 	}
+
 	o, _ := parse([]string{"--short"}, nil)
 	require.Equal(t, 1, o.seeds)
 	require.Less(t, o.duration, time.Minute)
@@ -49,12 +55,14 @@ func call(begin, took time.Duration, out outcome) *operation {
 
 func TestCallsOfAWhile(t *testing.T) {
 	t.Parallel()
+
 	ops := []*operation{call(0, 1, done), call(5, 10, done), call(8, 1, refused), call(20, 1, done), {Client: -1, Invoke: 8, Return: 9}}
 	some := within(ops, 7, 20)
 	require.Equal(t, ops[1:3], some)
 	require.Equal(t, []time.Duration{1, 10}, took(some))
 	require.Equal(t, ops[2:3], failed(some))
 	require.Equal(t, map[outcome]int{done: 1, refused: 1}, outcomes(some))
+
 	s := spreadOf([]time.Duration{3, 1, 2, 4})
 	require.Equal(t, spread{4, 2, 4, 4, 4}, s)
 }
@@ -72,10 +80,14 @@ func TestBarsOfADrain(t *testing.T) {
 		{"nothing", func(*drains) {}, true},
 		{"a call that failed", func(d *drains) { d.failed = []*operation{call(0, 1, refused)} }, false},
 		{"slow calls", func(d *drains) { d.during = []time.Duration{51} }, false},
-		{"no calls", func(d *drains) { d.calls, d.during = 0, nil }, false},
+		{"no calls", func(d *drains) {
+			d.calls = 0
+			d.during = nil
+		}, false},
 		{"a violation", func(d *drains) { d.result.Violations = []violation{found(checkSets, "by hand")} }, false},
 	} {
-		d, r := fine(), &report.Report{}
+		d := fine()
+		r := &report.Report{}
 		c.spoil(d)
 		d.sum(r)
 		require.Equal(t, c.ok, len(missed(r)) == 0, "%s: %v", c.name, missed(r))
@@ -96,7 +108,8 @@ func TestBarsOfARollingRestart(t *testing.T) {
 		{"one that leaves retries to the client does not know", unknown, done, 2},
 		{"an error of no type", done, untyped, 1},
 	} {
-		w, r := &rolls{runs: runs{result: &result{}}, patient: []*operation{call(0, 1, c.patient)}, impatient: []*operation{call(0, 1, c.impatient)}}, &report.Report{}
+		w := &rolls{runs: runs{result: &result{}}, patient: []*operation{call(0, 1, c.patient)}, impatient: []*operation{call(0, 1, c.impatient)}}
+		r := &report.Report{}
 		w.sum(r)
 		require.Len(t, missed(r), c.missed, "%s: %v", c.name, missed(r))
 	}
@@ -115,7 +128,8 @@ func TestBarsOfAJoin(t *testing.T) {
 		{"nothing moves", func(j *joins) { j.moved = nil }, false},
 		{"one does not answer", func(j *joins) { j.failed = []string{"grain-1: silent"} }, false},
 	} {
-		j, r := &joins{runs: runs{result: &result{}}, active: activeGrains, moved: []time.Duration{time.Second}}, &report.Report{}
+		j := &joins{runs: runs{result: &result{}}, active: activeGrains, moved: []time.Duration{time.Second}}
+		r := &report.Report{}
 		c.spoil(j)
 		j.sum(r, false)
 		require.Equal(t, c.ok, len(missed(r)) == 0, "%s: %v", c.name, missed(r))
@@ -124,10 +138,12 @@ func TestBarsOfAJoin(t *testing.T) {
 
 func TestBarsOfACut(t *testing.T) {
 	t.Parallel()
+
 	at := func(o *operation, key string) *operation {
 		o.Key = key
 		return o
 	}
+
 	fine := func() side {
 		return side{
 			who: "leader",
@@ -136,6 +152,7 @@ func TestBarsOfACut(t *testing.T) {
 			taken: []*operation{at(call(0, 1, refused), "a"), at(call(4*time.Second, 1, done), "a"), at(call(6*time.Second, 1, done), "a")},
 		}
 	}
+
 	for _, c := range []struct {
 		name  string
 		spoil func(*side)
@@ -154,18 +171,24 @@ func TestBarsOfACut(t *testing.T) {
 		{"replicas differ", func(s *side) { s.converged = -1 }, false},
 		{"two holders", func(s *side) { s.disputed = 1 }, false},
 	} {
-		s, r := fine(), &report.Report{}
+		s := fine()
+		r := &report.Report{}
 		c.spoil(&s)
 		(&cuts{runs: runs{result: &result{}}, sides: []side{s}}).sum(r)
 		require.Equal(t, c.ok, len(missed(r)) == 0, "%s: %v", c.name, missed(r))
 	}
-	one, other, r := fine(), fine(), &report.Report{}
+
+	one := fine()
+	other := fine()
+	r := &report.Report{}
 	other.cut = other.cut[:1]
 	(&cuts{runs: runs{result: &result{}}, sides: []side{one, other}}).sum(r)
 	require.Len(t, missed(r), 1, "what one side has shown does not count for the other")
+
 	s := fine()
 	require.Equal(t, time.Second+1, s.lastAnswer())
 	require.Equal(t, []time.Duration{4*time.Second + 1}, s.takenOver())
+
 	s.taken = s.taken[:1]
 	require.Equal(t, []time.Duration{math.MaxInt64}, s.takenOver())
 }

@@ -50,39 +50,51 @@ func (h hang) String() string {
 func (l *load) recovery(at map[int]int64, victim int, since time.Time, within time.Duration) (took []time.Duration, all time.Duration) {
 	took = l.takeover(at, victim, since, within)
 	each(rewritten, func(i int) {
-		for time.Since(since) < within && l.call(l.clients[i%clients], &operation{Client: -1, Kind: register.Write, Key: string(registerKey(i))}, probeWithin) != nil {
+		for time.Since(since) < within && l.call(l.clients[i%clients], &operation{
+			Client: -1,
+			Kind:   register.Write,
+			Key:    string(registerKey(i)),
+		}, probeWithin) != nil {
 			time.Sleep(10 * time.Millisecond) // a refusal may come at once
 		}
 	})
+
 	return took, min(time.Since(since), within)
 }
 
 // stallDisk stalls the disk of a silo, measures the recovery, and starts the silo again when it has ended.
 func (r *run) stallDisk(ctx context.Context, s *member, f fault) error {
-	at, p := r.locate(ctx, bystanders), s.current()
+	at := r.locate(ctx, bystanders)
+	p := s.current()
 	if p == nil {
 		return fmt.Errorf("silo %d does not run", s.number)
 	}
+
 	began := time.Now()
 	if err := p.Tell(fmt.Sprintf("%s%d %s", tellStall, f.Hang.Ops, f.Hang.Below)); err != nil {
 		return fmt.Errorf("silo %d: %w", s.number, err)
 	}
+
 	hold(ctx, diskTimeout) // to look for its grains meanwhile would only add load
 	_, took := r.load.recovery(at, s.number, began, diskTimeout+recoveryWithin)
 	r.say("%s: calls succeed %v after the disk of silo %d stalled", r.name, took.Round(time.Millisecond), s.number)
+
 	select {
 	case <-p.Exited():
 	case <-time.After(stopWithin):
 	case <-ctx.Done():
 	}
+
 	runs := s.crash()
 	if tail := s.tail(); ctx.Err() == nil && (runs || !strings.Contains(tail, "the disk of "+s.dir+" failed: it has stalled")) {
 		r.violate(found(checkSilosStand, "silo %d must name its stalled disk and end: %s", s.number, tail))
 	}
+
 	hold(ctx, f.For)
 	r.revive(ctx, s)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.result.AfterStall = append(r.result.AfterStall, took)
 	return nil
 }
@@ -97,11 +109,14 @@ func requireRecovery(r *report.Report, name string, after func(*result) []time.D
 			killed, recovered = append(killed, res.AfterKill...), append(recovered, after(res)...)
 		}
 	}
+
 	slices.Sort(killed)
 	slices.Sort(recovered)
-	usual, longest := stats.NearestRank(killed, 0.5), stats.NearestRank(recovered, 1)
+	usual := stats.NearestRank(killed, 0.5)
+	longest := stats.NearestRank(recovered, 1)
 	limit := 2*usual + diskTimeout
-	r.Require(name+": calls succeed again within, s", longest.Seconds(), fmt.Sprintf("<= %.1f", limit.Seconds()), len(killed) > 0 && len(recovered) > 0 && longest <= limit)
+	r.Require(name+": calls succeed again within, s", longest.Seconds(),
+		fmt.Sprintf("<= %.1f", limit.Seconds()), len(killed) > 0 && len(recovered) > 0 && longest <= limit)
 	r.Figure(name+": after a killed silo they do within, p50, s", usual.Seconds())
 }
 
@@ -112,15 +127,18 @@ type hangs struct{ runs }
 func hanging(ctx context.Context, e *experiment) error {
 	h := &hangs{}
 	defer func() { h.sum(e.report) }()
+
 	return h.run(ctx, e, &run{}, func(r *run) func(context.Context) error {
 		follower := func(ctx context.Context) (int, error) {
 			leader, err := r.leader(ctx)
 			return leader%silos + 1, err
 		}
+
 		victims := []func(context.Context) (int, error){r.leader, r.ledgerLeader, follower}
 		if e.short {
 			victims = victims[:1]
 		}
+
 		return func(ctx context.Context) error {
 			return r.underLoad(ctx, func(ctx context.Context) error {
 				for _, who := range victims {
@@ -128,15 +146,18 @@ func hanging(ctx context.Context, e *experiment) error {
 						if _, err := r.settled(ctx, bystanders); err != nil {
 							return err
 						}
+
 						victim, err := who(ctx)
 						if err == nil {
 							err = r.make(ctx, fault{Kind: k, Silo: victim})
 						}
+
 						if err != nil {
 							return err
 						}
 					}
 				}
+
 				return nil
 			})
 		}

@@ -94,6 +94,7 @@ func (o *operation) effect() (has, mayHave bool) {
 	case o.Outcome == refused || o.Outcome == declined || o.Settled == aborted:
 		return false, false
 	}
+
 	return false, true
 }
 
@@ -109,9 +110,11 @@ func classify(err error) outcome {
 	case errors.Is(err, grains.ErrNotExecuted), errors.Is(err, txn.ErrAborted), errors.Is(err, bank.ErrNoMoney):
 		return refused
 	}
+
 	if call := (*grains.CallError)(nil); errors.As(err, &call) && call.PassedOn { // the method ran, and one that it called did not
 		return unknown
 	}
+
 	return untyped
 }
 
@@ -140,12 +143,15 @@ func (h *history) begin(o *operation, within time.Duration) {
 	o.ID = register.Op(h.next.Add(1))
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.open[o] = struct{}{}
 	o.Invoke = register.Now()
 	o.Deadline = o.Invoke + int64(within)
+
 	if o.Kind == addToSet {
 		o.Item = int64(o.ID) // nobody else adds it
 	}
+
 	o.elements()
 }
 
@@ -163,10 +169,17 @@ func (h *history) endAs(o *operation, seen register.Seen, as outcome, text strin
 	now := register.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.dark && (as == done || as == refused || as == declined) {
-		seen, as, text = register.Seen{}, unknown, "answered after the power was cut"
+		seen = register.Seen{}
+		as = unknown
+		text = "answered after the power was cut"
 	}
-	o.Return, o.Seen, o.Outcome, o.Error = now, seen, as, text
+
+	o.Return = now
+	o.Seen = seen
+	o.Outcome = as
+	o.Error = text
 	delete(h.open, o)
 	h.ops = append(h.ops, o)
 }
@@ -175,6 +188,7 @@ func (h *history) endAs(o *operation, seen register.Seen, as outcome, text strin
 func (h *history) settle(o *operation, heard txn.Result) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch heard {
 	case txn.Committed:
 		o.Settled, o.SettledAt = committed, register.Now()
@@ -194,6 +208,7 @@ func (h *history) ended() []*operation {
 func (h *history) close() []*operation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	now := register.Now()
 	all := h.ops
 	for o := range h.open {
@@ -203,7 +218,9 @@ func (h *history) close() []*operation {
 			Invoke: o.Invoke, Deadline: o.Deadline, Return: now, Outcome: unanswered,
 		})
 	}
-	h.ops, h.open = nil, map[*operation]struct{}{}
+
+	h.ops = nil
+	h.open = map[*operation]struct{}{}
 	return all
 }
 
@@ -214,6 +231,7 @@ func writeHistory(file string, ops []*operation) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	w := bufio.NewWriter(f)
 	lines := json.NewEncoder(w)
 	for _, o := range ops {
@@ -221,5 +239,6 @@ func writeHistory(file string, ops []*operation) (err error) {
 			return fmt.Errorf("operation %d: %w", o.ID, err)
 		}
 	}
+
 	return w.Flush()
 }

@@ -55,24 +55,29 @@ type joins struct {
 func joining(ctx context.Context, e *experiment) error {
 	j := &joins{}
 	defer func() { j.sum(e.report, e.short) }()
+
 	n := activeGrains
 	if e.short {
 		n = activeGrains / 10
 	}
+
 	return j.run(ctx, e, &run{spare: 1}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r.began = time.Now()
 			if _, err := r.settled(ctx, spreadOver); err != nil {
 				return err
 			}
+
 			m := &moves{run: r, grains: n, owner: make([]int64, n)}
 			if err := m.activate(ctx); err != nil {
 				return err
 			}
+
 			active, err := r.activated(ctx)
 			if err != nil {
 				return err
 			}
+
 			j.active = active
 			r.say("%s: %d grains are active", r.name, j.active)
 			return m.join(ctx, j)
@@ -115,15 +120,18 @@ func (m *moves) sweep(ctx context.Context, f func(i int, seen register.Seen, err
 func (m *moves) activate(ctx context.Context) error {
 	var failed atomic.Value
 	begin := time.Now()
+
 	m.sweep(ctx, func(i int, seen register.Seen, err error) {
 		if err != nil {
 			failed.Store(err)
 		}
 		m.owner[i] = seen.By.Silo
 	})
+
 	if err, ok := failed.Load().(error); ok {
 		return fmt.Errorf("wake %d grains: %w", m.grains, err)
 	}
+
 	m.run.say("%s: woke %d grains in %v", m.run.name, m.grains, time.Since(begin).Round(time.Millisecond))
 	c := m.run.load.clients[0]
 	m.bySlot = map[int][]int{}
@@ -131,7 +139,9 @@ func (m *moves) activate(ctx context.Context) error {
 		slot := view.Slot(register.GetRegister(c, grainKey(i)).GrainID())
 		m.bySlot[slot] = append(m.bySlot[slot], i)
 	}
-	m.old, m.gone = map[int]int64{}, map[int]bool{}
+
+	m.old = map[int]int64{}
+	m.gone = map[int]bool{}
 	return context.Cause(ctx)
 }
 
@@ -139,15 +149,18 @@ func (m *moves) activate(ctx context.Context) error {
 func (r *run) activated(ctx context.Context) (n int, err error) {
 	bounded, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
+
 	report, err := r.load.clients[0].Inspect(bounded, cluster.Inspection{Grains: true})
 	if err != nil {
 		return 0, err
 	}
+
 	for _, s := range report.Silos {
 		for _, kind := range s.Grains {
 			n += kind
 		}
 	}
+
 	return n, nil
 }
 
@@ -156,9 +169,11 @@ func (m *moves) join(ctx context.Context, j *joins) error {
 	r := m.run
 	watching, enough := context.WithCancel(ctx)
 	defer enough()
+
 	came := make(chan int, view.Slots) // slots, as their canaries are answered by the new silo: none waits
 	var watch, rest sync.WaitGroup
 	watch.Go(func() { m.watch(watching, came) })
+
 	var mu sync.Mutex
 	for range askers {
 		rest.Go(func() {
@@ -175,6 +190,7 @@ func (m *moves) join(ctx context.Context, j *joins) error {
 			}
 		})
 	}
+
 	hold(ctx, 2*time.Second) // each canary is asked for at least once before anything moves
 	begin := time.Now()
 	joined := r.silos[silos].start(ctx)
@@ -184,32 +200,40 @@ func (m *moves) join(ctx context.Context, j *joins) error {
 		r.say("%s: silo %d serves after %v", r.name, silos+1, j.served.Round(time.Millisecond))
 		m.still(ctx, served)
 	}
+
 	enough()
 	watch.Wait()
 	close(came)
 	rest.Wait()
+
 	if joined != nil {
 		return fmt.Errorf("the fourth silo does not come: %w", joined)
 	}
+
 	m.mu.Lock()
-	j.slots, j.failed = len(m.gone), m.errors
+	j.slots = len(m.gone)
+	j.failed = m.errors
 	if j.slots > 0 {
 		j.settled = m.last.Sub(served)
 	}
 	m.mu.Unlock()
+
 	r.say("%s: %d slots with %d grains have moved", r.name, j.slots, len(j.moved))
 	m.sweep(ctx, func(i int, seen register.Seen, err error) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		if err != nil {
 			j.failed = append(j.failed, fmt.Sprintf("%s, in the end: %v", grainKey(i), err))
 			return
 		}
+
 		j.all++
 		if seen.By.Silo == silos+1 {
 			j.share++
 		}
 	})
+
 	return context.Cause(ctx)
 }
 
@@ -219,32 +243,38 @@ func (m *moves) watch(ctx context.Context, came chan<- int) {
 	for slot := range m.bySlot {
 		slots = append(slots, slot)
 	}
+
 	each(watchers, func(n int) {
 		for at := n; ctx.Err() == nil; at += watchers {
 			slot := slots[at%len(slots)]
 			m.mu.Lock()
 			gone := m.gone[slot]
 			m.mu.Unlock()
+
 			if gone {
 				if at%len(slots) < watchers {
 					hold(ctx, time.Millisecond) // where all have moved there is nothing to do
 				}
 				continue
 			}
+
 			i := m.bySlot[slot][0]
 			seen, err := m.touch(ctx, i)
 			now := register.Now()
+
 			if err != nil {
 				if ctx.Err() == nil {
 					m.fail(i, err)
 				}
 				continue
 			}
+
 			m.mu.Lock()
 			if seen.By.Silo == m.owner[i] {
 				m.old[slot] = max(m.old[slot], now)
 			} else if !m.gone[slot] {
-				m.gone[slot], m.last = true, time.Now()
+				m.gone[slot] = true
+				m.last = time.Now()
 				came <- slot
 			}
 			m.mu.Unlock()
@@ -259,10 +289,12 @@ func (m *moves) arrival(ctx context.Context, i, slot int) (time.Duration, error)
 	m.mu.Lock()
 	since := m.old[slot]
 	m.mu.Unlock()
+
 	seen, err := m.touch(ctx, i)
 	if err == nil && seen.By.Silo == m.owner[i] {
 		err = errStayed
 	}
+
 	return time.Duration(register.Now() - since), err
 }
 
@@ -278,9 +310,11 @@ func (m *moves) still(ctx context.Context, since time.Time) {
 		m.mu.Lock()
 		last := m.last
 		m.mu.Unlock()
+
 		if last.Before(since) {
 			last = since
 		}
+
 		if time.Since(last) > stillFor {
 			return
 		}
@@ -293,6 +327,7 @@ func (j *joins) sum(r *report.Report, short bool) {
 	if short {
 		n /= 10
 	}
+
 	all := spreadOf(j.moved)
 	r.Require("join: active grains", float64(j.active), fmt.Sprintf(">= %d", n), j.active >= n)
 	r.Require("join: a moved grain answers at its new silo within, s", all.max.Seconds(), fmt.Sprintf("<= %v", movedWithin.Seconds()),
@@ -304,14 +339,17 @@ func (j *joins) sum(r *report.Report, short bool) {
 	r.Figure("join: slots that moved", float64(j.slots))
 	r.Figure("join: the new silo serves after, s", j.served.Seconds())
 	r.Figure("join: from then to the last slot, s", j.settled.Seconds())
+
 	if j.all > 0 {
 		r.Figure("join: share of the grains at the new silo", float64(j.share)/float64(j.all))
 	}
+
 	s := &report.Section{
 		Title:   "a fourth silo joins: for each grain that moved, from its slot's last answer at the old silo to its own first at the new one",
 		Columns: report.Row{"active grains", "slots moved", "grains moved", "p50", "p90", "p99", "max"},
 		Rows:    []report.Row{{j.active, j.slots, all.n, fine(all.p50), fine(all.p90), fine(all.p99), fine(all.max)}},
 	}
+
 	for i, f := range j.failed {
 		if i == shownViolations {
 			s.Notes = append(s.Notes, fmt.Sprintf("and %d more", len(j.failed)-i))
@@ -319,5 +357,6 @@ func (j *joins) sum(r *report.Report, short bool) {
 		}
 		s.Notes = append(s.Notes, "failed: "+f)
 	}
+
 	r.Sections = append(r.Sections, s)
 }

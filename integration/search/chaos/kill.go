@@ -31,10 +31,12 @@ type takeovers struct {
 func killing(ctx context.Context, e *experiment) error {
 	t := &takeovers{took: map[string][]time.Duration{}}
 	defer func() { t.sum(e.report) }()
+
 	rounds := 4
 	if e.short {
 		rounds = 2
 	}
+
 	return t.run(ctx, e, &run{}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
 			return r.underLoad(ctx, func(ctx context.Context) error {
@@ -43,6 +45,7 @@ func killing(ctx context.Context, e *experiment) error {
 						return err
 					}
 				}
+
 				return nil
 			})
 		}
@@ -54,29 +57,36 @@ func (t *takeovers) kill(ctx context.Context, r *run, round int) error {
 	if err != nil {
 		return err
 	}
+
 	hold(ctx, 2*time.Second)
 	leads := r.leader
 	if round%4 == 2 {
 		leads = r.ledgerLeader
 	}
+
 	victim, err := leads(ctx)
 	if err != nil {
 		return err
 	}
+
 	who := "leader"
 	if round%2 == 1 {
-		who, victim = "silo", victim%silos+1
+		who = "silo"
+		victim = victim%silos + 1
 	}
+
 	s := r.silos[victim-1]
 	if err := s.kill(); err != nil {
 		return err
 	}
+
 	killed := time.Now()
 	took := r.load.takeover(at, victim, killed, lookedWithin)
 	all := spreadOf(took)
 	r.say("%s: killed the %s, silo %d: half of its %d grains answer elsewhere after %v, 99 %% after %v, all after %v",
 		r.name, who, victim, all.n, all.p50.Round(time.Millisecond), all.p99.Round(time.Millisecond), all.max.Round(time.Millisecond))
 	t.took[who] = append(t.took[who], took...)
+
 	return s.start(ctx)
 }
 
@@ -86,11 +96,21 @@ func (t *takeovers) sum(r *report.Report) {
 		Title:   "a silo is killed (SIGKILL) under load: from then to the first answer elsewhere, for each grain that it held",
 		Columns: report.Row{"who", "grains", "p50", "p90", "p99", "max"},
 	}
+
 	for _, who := range []string{"silo", "leader"} {
 		all := spreadOf(t.took[who])
-		s.Rows = append(s.Rows, report.Row{who, all.n, all.p50.Round(time.Millisecond), all.p90.Round(time.Millisecond), all.p99.Round(time.Millisecond), all.max.Round(time.Millisecond)})
+		s.Rows = append(s.Rows, report.Row{
+			who,
+			all.n,
+			all.p50.Round(time.Millisecond),
+			all.p90.Round(time.Millisecond),
+			all.p99.Round(time.Millisecond),
+			all.max.Round(time.Millisecond),
+		})
+
 		requireTakeover(r, "killed "+who, t.took[who])
 	}
+
 	r.Sections = append(r.Sections, s)
 }
 

@@ -15,6 +15,7 @@ func within(ops []*operation, from, to int64) (some []*operation) {
 			some = append(some, o)
 		}
 	}
+
 	return some
 }
 
@@ -24,6 +25,7 @@ func took(ops []*operation) []time.Duration {
 	for i, o := range ops {
 		all[i] = time.Duration(o.Return - o.Invoke)
 	}
+
 	slices.Sort(all)
 	return all
 }
@@ -35,6 +37,7 @@ func failed(ops []*operation) (bad []*operation) {
 			bad = append(bad, o)
 		}
 	}
+
 	return bad
 }
 

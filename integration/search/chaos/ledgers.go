@@ -25,7 +25,8 @@ func (w *walks) ledgerOf(key lists.Key) int {
 // four only reads.
 func (w *walks) drawAcross(r *rand.Rand, places []int, span int) *operation {
 	o := &operation{Kind: walk, Own: r.IntN(2) == 0}
-	changes, used := r.IntN(4) > 0, map[int]bool{}
+	changes := r.IntN(4) > 0
+	used := map[int]bool{}
 	for i, at := range places {
 		step := lists.Step{Key: w.key(at, 0)}
 		ledger := w.ledgerOf(step.Key)
@@ -33,19 +34,25 @@ func (w *walks) drawAcross(r *rand.Rand, places []int, span int) *operation {
 		if span == 1 && i > 0 {
 			fits = used[ledger] && len(o.Steps) < mostLedgers
 		}
+
 		if !fits {
 			continue
 		}
+
 		if i > 0 && changes && r.IntN(2) == 0 {
 			w.appended[at].Add(1)
 			step.Append = 1
 		}
-		o.Steps, used[ledger] = append(o.Steps, step), true
+
+		o.Steps = append(o.Steps, step)
+		used[ledger] = true
 	}
+
 	if changes {
 		w.appended[places[0]].Add(1)
 		o.Steps = append(o.Steps, lists.Step{Key: o.Steps[0].Key, Append: 1})
 	}
+
 	o.Key = string(o.Steps[0].Key)
 	return o
 }
@@ -56,9 +63,11 @@ func (w *walks) span(o *operation) int {
 	for _, s := range o.Steps {
 		used[w.ledgerOf(s.Key)] = true
 	}
+
 	if o.Kind == mark {
 		used[0] = true
 	}
+
 	return len(used)
 }
 

@@ -35,7 +35,9 @@ type told struct {
 var model = porcupine.Model{
 	Init: func() any { return int64(0) },
 	Step: func(state, input, output any) (bool, any) {
-		value, in, out := state.(int64), input.(asked), output.(told)
+		value := state.(int64)
+		in := input.(asked)
+		out := output.(told)
 		switch in.kind {
 		case register.Write:
 			return true, in.new
@@ -46,8 +48,10 @@ var model = porcupine.Model{
 			if value == in.old {
 				return true, in.new
 			}
+
 			return true, value
 		}
+
 		return !out.known || out.value == value, value
 	},
 }
@@ -63,6 +67,7 @@ func linear(ops []*operation) (bad []violation) {
 			byKey[o.Key] = append(byKey[o.Key], entry)
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		switch porcupine.CheckOperationsTimeout(model, byKey[key], checkWithin) {
 		case porcupine.Illegal:
@@ -72,6 +77,7 @@ func linear(ops []*operation) (bad []violation) {
 			bad = append(bad, found(checkLinear, "%s: not decided within %v: %d operations", key, checkWithin, len(byKey[key])))
 		}
 	}
+
 	return bad
 }
 
@@ -84,6 +90,7 @@ func entryOf(o *operation) (porcupine.Operation, bool) {
 	default:
 		return e, false
 	}
+
 	has, mayHave := o.effect()
 	switch {
 	case o.Outcome == done:
@@ -91,10 +98,13 @@ func entryOf(o *operation) (porcupine.Operation, bool) {
 	case !mayHave || o.Kind == register.Read:
 		return e, false
 	case has: // it was found out later, so it happened by then
-		e.Output, e.Return = told{}, o.SettledAt
+		e.Output = told{}
+		e.Return = o.SettledAt
 	default: // it may happen at any time
-		e.Output, e.Return = told{}, math.MaxInt64
+		e.Output = told{}
+		e.Return = math.MaxInt64
 	}
+
 	return e, true
 }
 
@@ -107,12 +117,15 @@ func shortest(all []porcupine.Operation) string {
 		part := slices.Clone(all[:n+1])
 		for _, e := range all[n+1:] {
 			if e.Call <= until && e.Input.(asked).kind != register.Read {
-				e.Return, e.Output = math.MaxInt64, told{}
+				e.Return = math.MaxInt64
+				e.Output = told{}
 				part = append(part, e)
 			}
 		}
+
 		return part
 	}
+
 	n := sort.Search(len(all)-1, func(n int) bool {
 		return porcupine.CheckOperationsTimeout(model, beginning(n), checkWithin) != porcupine.Ok
 	})
@@ -127,12 +140,15 @@ func shortest(all []porcupine.Operation) string {
 		if o.Outcome == done {
 			what = fmt.Sprintf("value %d, number %d, swapped %t, by %s", o.Seen.Value, o.Seen.Seq, o.Seen.Swapped, o.Seen.By)
 		}
+
 		returned := "never"
 		if e.Return != math.MaxInt64 {
 			returned = fmt.Sprintf("%.6f s", time.Duration(e.Return-part[from].Call).Seconds())
 		}
+
 		lines = append(lines, fmt.Sprintf("  operation %d, client %d, from %.6f s to %s: %s (old %d): %s",
 			o.ID, o.Client, time.Duration(e.Call-part[from].Call).Seconds(), returned, o.Kind, o.Old, what))
 	}
+
 	return strings.Join(lines, "\n")
 }

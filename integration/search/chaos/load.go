@@ -97,8 +97,10 @@ func connect(ctx context.Context, join string, h *history) (*load, error) {
 			l.close()
 			return nil, err
 		}
+
 		l.clients = append(l.clients, c)
 	}
+
 	return l, nil
 }
 
@@ -114,17 +116,20 @@ func (l *load) open(ctx context.Context, n int) error {
 	if err := l.shared(ctx, n); err != nil {
 		return err
 	}
+
 	c := l.clients[0]
 	for i := range accounts {
 		if _, err := bank.GetAccount(c, accountKey(i)).Deposit(ctx, deposit); err != nil {
 			return fmt.Errorf("fill account %d: %w", i, err)
 		}
 	}
+
 	for i := range registers {
 		if _, err := register.GetRegister(c, registerKey(i)).Touch(ctx, 0); err != nil {
 			return fmt.Errorf("wake register %d: %w", i, err)
 		}
 	}
+
 	return nil
 }
 
@@ -138,15 +143,18 @@ func (l *load) shared(ctx context.Context, n int) error {
 		for _, c := range l.clients {
 			same = same && c.View().Number == newest.Number
 		}
+
 		if same {
 			report, err := l.clients[0].Inspect(ctx, cluster.Inspection{})
 			if err == nil && report.View == newest.Number && agree(report) {
 				return nil
 			}
+
 			if err == nil {
 				problems = report.Problems
 			}
 		}
+
 		hold(ctx, 20*time.Millisecond)
 		if ctx.Err() != nil {
 			return fmt.Errorf("%d silos do not share the slots, in view %d: %w; problems: %q", n, newest.Number, context.Cause(ctx), problems)
@@ -154,7 +162,7 @@ func (l *load) shared(ctx context.Context, n int) error {
 	}
 }
 
-// agree says whether all silos answer, in the report's view, and a leader decides.
+// agree reports whether all silos answer, in the report's view, and a leader decides.
 func agree(r *cluster.Report) bool {
 	behind := func(s cluster.SiloReport) bool { return s.Silent != "" || s.View != r.View }
 	return r.Leader != "" && !slices.ContainsFunc(r.Silos, behind)
@@ -169,6 +177,7 @@ func (l *load) begin(seed uint64) {
 		}
 		l.callers.Go(c.run)
 	}
+
 	l.numbered = clients * callersPerClient
 	l.addCallers(seed, clients*walkersPerClient, (*caller).walk)
 }
@@ -187,7 +196,11 @@ func (l *load) addCallers(seed uint64, n int, work func(*caller)) {
 func (l *load) end() {
 	close(l.stop)
 	returned := make(chan struct{})
-	go func() { l.callers.Wait(); close(returned) }()
+	go func() {
+		l.callers.Wait()
+		close(returned)
+	}()
+
 	select {
 	case <-returned:
 	case <-time.After(answerWithin + askWithin + givenUp):
@@ -219,7 +232,8 @@ func (c *caller) run() {
 	for c.rest(c.load.pace.callersRest(c.random)) {
 		n := c.random.IntN(100)
 		for _, m := range mix {
-			if n -= m.share; n < 0 {
+			n -= m.share
+			if n < 0 {
 				m.do(c)
 				break
 			}
@@ -227,7 +241,7 @@ func (c *caller) run() {
 	}
 }
 
-// rest waits, and says whether the caller goes on.
+// rest waits, and reports whether the caller goes on.
 func (c *caller) rest(d time.Duration) bool {
 	select {
 	case <-c.load.stop:
@@ -242,6 +256,7 @@ func (l *load) call(c *cluster.Client, o *operation, within time.Duration) error
 	l.history.begin(o, within)
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
+
 	seen, err := perform(ctx, c, o)
 	l.history.end(o, seen, err)
 	return err
@@ -253,6 +268,7 @@ func (c *caller) settle(o *operation, err error) {
 	if !ok {
 		return
 	}
+
 	for range 4 {
 		ask := &operation{Client: c.number, Kind: inquiry, Key: o.Key, Block: id}
 		if c.load.call(c.client, ask, askWithin) == nil {
@@ -269,9 +285,11 @@ func (c *caller) do(o *operation) {
 	if err == nil && len(o.Steps) > 0 {
 		c.load.walks.committed.Add(1)
 	}
+
 	if classify(err) != unknown {
 		return
 	}
+
 	switch o.Kind {
 	case register.Write, register.CompareAndSet, transfer, walk, mark, collide:
 		c.settle(o, err)
@@ -294,6 +312,7 @@ func (c *caller) compareAndSet() {
 	key := c.register()
 	o := &operation{Kind: register.CompareAndSet, Key: key, Old: c.last[key]}
 	c.do(o)
+
 	if o.Outcome == done {
 		c.last[key] = o.Seen.Value
 		if o.Seen.Swapped {
@@ -314,12 +333,13 @@ func (c *caller) transfer() {
 	c.do(&operation{Kind: transfer, Key: string(accountKey(from)), To: string(accountKey(to)), Amount: 1 + c.random.Int64N(50)})
 }
 
-// writeLoose makes a write that one replica acknowledges, and says whether it did.
+// writeLoose makes a write that one replica acknowledges, and reports whether it did.
 func (c *caller) writeLoose(o *operation) bool {
 	if !c.load.loose.TryRLock() {
 		return false
 	}
 	defer c.load.loose.RUnlock()
+
 	c.do(o)
 	return true
 }
@@ -335,6 +355,7 @@ func (c *caller) remove() {
 	if len(c.mine) == 0 {
 		return
 	}
+
 	i := c.random.IntN(len(c.mine))
 	added := c.mine[i]
 	c.mine = append(c.mine[:i], c.mine[i+1:]...)
@@ -360,6 +381,7 @@ func (l *load) locate(ctx context.Context, n int) map[int]int64 {
 			}
 		}
 	})
+
 	return at
 }
 
@@ -386,10 +408,12 @@ func (l *load) takeover(at map[int]int64, victim int, killed time.Time, within t
 			}
 			time.Sleep(10 * time.Millisecond) // a refusal may come at once
 		}
+
 		mu.Lock()
 		took = append(took, d)
 		mu.Unlock()
 	})
+
 	return took
 }
 

@@ -14,6 +14,7 @@ func TestSilosAgreeWhateverTheirDisk(t *testing.T) {
 	require.True(t, agree(r))
 	r.Silos[1].View = 6
 	require.False(t, agree(r), "one is behind")
+
 	r.Silos[1] = cluster.SiloReport{View: 7, Silent: "connection refused"}
 	require.False(t, agree(r), "one does not answer")
 	require.False(t, agree(&cluster.Report{View: 7, Silos: r.Silos[:1]}), "nobody leads")

@@ -66,25 +66,30 @@ func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 		}
 		return report.ExitMeasured
 	}
+
 	o, code := parse(args, stderr)
 	if code != report.ExitMeasured || o == nil {
 		return code
 	}
+
 	if err := switchOff(o.mutate); err != nil {
 		fmt.Fprintln(stderr, "chaos: --mutate:", err)
 		return report.ExitUsage
 	}
+
 	if o.tunings != "" {
 		if err := tuning.Set(choiceOf(o.tunings, o.seed)); err != nil {
 			fmt.Fprintln(stderr, "chaos: --tunings:", err)
 			return report.ExitUsage
 		}
 	}
+
 	net.DefaultResolver = resolver(0)
 	c := report.Command{Name: "chaos", Results: o.resultsFile()}
 	c.Measure = func(ctx context.Context, _ bool, results string, stderr io.Writer) *report.Report {
 		return measure(ctx, o, results, stderr)
 	}
+
 	return c.Report(ctx, o.short, o.json, stdout, stderr)
 }
 
@@ -95,32 +100,50 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 	say := func(format string, args ...any) {
 		fmt.Fprintf(stderr, "%6.1f s "+format+"\n", append([]any{time.Since(begin).Seconds()}, args...)...)
 	}
+
 	all := slices.Clone(phases)
 	for _, s := range scenarios {
 		all = append(all, s.phase())
 	}
+
 	all = slices.DeleteFunc(all, func(p phase) bool { return !o.only[p.name] })
 	do := func(p phase, into *report.Report) {
 		if ctx.Err() != nil {
 			return
 		}
-		e := &experiment{phase: p, seed: o.seed, short: o.short, ledgers: o.ledgers, mutate: o.mutate, tunings: choiceOf(o.tunings, o.seed), results: results, report: into, say: say}
+
+		e := &experiment{
+			phase:   p,
+			seed:    o.seed,
+			short:   o.short,
+			ledgers: o.ledgers,
+			mutate:  o.mutate,
+			tunings: choiceOf(o.tunings, o.seed),
+			results: results,
+			report:  into,
+			say:     say,
+		}
+
 		if err := e.perform(ctx, o.keep); err != nil {
 			into.Failures = append(into.Failures, fmt.Errorf("%s: %w", p.name, err))
 		}
 	}
+
 	// Seeds wait most of the time, and so do phases that measure none: some run at once.
 	var jobs []func()
-	seeds, failures := make([]*result, o.seeds), make([]error, o.seeds)
+	seeds := make([]*result, o.seeds)
+	failures := make([]error, o.seeds)
 	if o.only[random] {
 		for i := range seeds {
 			jobs = append(jobs, func() {
-				if seeds[i], failures[i] = one(ctx, o, o.seed+uint64(i), results, say); failures[i] != nil {
+				seeds[i], failures[i] = one(ctx, o, o.seed+uint64(i), results, say)
+				if failures[i] != nil {
 					failures[i] = fmt.Errorf("seed %d: %w", o.seed+uint64(i), failures[i])
 				}
 			})
 		}
 	}
+
 	apart := make([]*report.Report, len(all))
 	for i, p := range all {
 		apart[i] = &report.Report{}
@@ -128,30 +151,37 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 			jobs = append(jobs, func() { do(p, apart[i]) })
 		}
 	}
+
 	var next atomic.Int64
 	each(o.together, func(int) {
 		for i := next.Add(1) - 1; i < int64(len(jobs)) && ctx.Err() == nil; i = next.Add(1) - 1 {
 			jobs[i]()
 		}
 	})
+
 	if o.only[random] {
 		r.Failures = append(r.Failures, slices.DeleteFunc(failures, func(err error) bool { return err == nil })...)
 		seeds = slices.DeleteFunc(seeds, func(res *result) bool { return res == nil })
 		sumSeeds(r, o, seeds)
 	}
+
 	for i, p := range all {
 		if p.alone {
 			do(p, apart[i])
 		}
+
 		r.Sections = append(r.Sections, apart[i].Sections...)
 		r.Bars = append(r.Bars, apart[i].Bars...)
 		r.Failures = append(r.Failures, apart[i].Failures...)
 	}
+
 	if o.tunings != "" {
-		if onlyCheckers(r); o.only[random] {
+		onlyCheckers(r)
+		if o.only[random] {
 			requireOfEach(r, "transactions over lists", seeds, leastTuned, func(res *result) int { return res.Walked })
 		}
 	}
+
 	return r
 }
 
@@ -170,18 +200,24 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	o := &options{}
 	flags := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	flags.SetOutput(stderr)
+
 	flags.Usage = func() {
-		fmt.Fprintln(stderr, "usage: go run -tags faults ./integration/search/chaos [flags]\n\nDisturbs silo processes under load, and checks what they have done.")
+		fmt.Fprintln(stderr,
+			"usage: go run -tags faults ./integration/search/chaos [flags]\n\nDisturbs silo processes under load, and checks what they have done.")
+
 		for _, p := range phases {
 			fmt.Fprintf(stderr, "  %-10s %s\n", p.name, p.about)
 		}
+
 		fmt.Fprint(stderr, "\nWith --mutate, where a check that is switched off is needed:\n")
 		for _, s := range scenarios {
 			fmt.Fprintf(stderr, "  %-10s %s\n", s.fault, s.about)
 		}
+
 		fmt.Fprintln(stderr)
 		flags.PrintDefaults()
 	}
+
 	flags.Uint64Var(&o.seed, "seed", 1, "of faults and load; with --seeds, the first")
 	flags.IntVar(&o.seeds, "seeds", 1, "how many seeds to run")
 	flags.IntVar(&o.together, "together", together(), "how many clusters run at once, each with ports and directories of its own")
@@ -196,6 +232,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	flags.BoolVar(&o.keep, "keep", false, "keep histories, journals and logs of runs without violations too")
 	only := flags.String("only", "", "phases to run, separated by commas; there are "+strings.Join(names(), ", ")+" (default all)")
 	flags.BoolVar(&o.short, "short", false, fmt.Sprintf("a seed of %v and small experiments: to see that it works; some figures mean little", shortRun))
+
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return nil, report.ExitMeasured
@@ -218,6 +255,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 		}
 		return o, report.ExitMeasured
 	}
+
 	flags.Usage()
 	return nil, report.ExitUsage
 }
@@ -227,16 +265,22 @@ func (o *options) complete(only string) (err error) {
 	if o.ledgers == 1 {
 		o.ledgers = 0
 	}
+
 	if o.short {
-		o.seeds, o.duration = 1, shortRun
+		o.seeds = 1
+		o.duration = shortRun
 	}
+
 	if s, ok := scenarioOf(faults.Fault(o.mutate)); ok && only == "" {
 		o.only = map[string]bool{s.phaseName(): true}
 		return nil
 	}
-	if o.only, err = chosen(only); err != nil {
+
+	o.only, err = chosen(only)
+	if err != nil {
 		return fmt.Errorf("--only: %w", err)
 	}
+
 	return nil
 }
 
@@ -247,24 +291,42 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 	if err != nil {
 		return nil, err
 	}
-	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, paced: o.paced, power: true, dir: dir, say: say}
+
+	r := &run{
+		name:     fmt.Sprintf("seed %d", seed),
+		seed:     seed,
+		duration: o.duration,
+		ledgers:  o.ledgers,
+		mutate:   o.mutate,
+		paced:    o.paced,
+		power:    true,
+		dir:      dir,
+		say:      say,
+	}
+
 	r.tunings, r.placed = choiceOf(o.tunings, seed), o.placedIn(seed)
 	r.follow = o.follow
 	r.balances = strings.Contains(r.tunings, "random")
+
 	if o.zoned() {
 		r.zones = fourSilos
 	}
+
 	if o.ledgers > 0 || o.zoned() { // so that no silo has all ledgers, and replicas move
-		r.spare, r.joined = 1, 1
+		r.spare = 1
+		r.joined = 1
 	}
+
 	res, err := runSeed(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("%w (logs are in %s)", err, dir)
 	}
+
 	say("%s: %d transactions have committed, %d violations", r.name, res.Walked, len(res.Violations))
 	if len(res.Violations) > 0 || res.worthKeeping() || o.keep {
 		res.Dir = dir
 		return res, r.dropData()
 	}
+
 	return res, os.RemoveAll(dir)
 }

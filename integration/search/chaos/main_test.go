@@ -19,7 +19,10 @@ import (
 
 func TestFlagsThatCannotBe(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{{"--bogus"}, {"now"}, {"--seeds", "0"}, {"--together", "0"}, {"--only", "seeds,nothing"}, {"--duration", "1s"}, {"--mutate", "everything"}, {"--tunings", "fast"}} {
+	for _, args := range [][]string{
+		{"--bogus"}, {"now"}, {"--seeds", "0"}, {"--together", "0"}, {"--only", "seeds,nothing"},
+		{"--duration", "1s"}, {"--mutate", "everything"}, {"--tunings", "fast"},
+	} {
 		var stdout, stderr bytes.Buffer
 		require.Equal(t, report.ExitUsage, execute(context.Background(), args, nil, &stdout, &stderr), "%v", args)
 		require.Empty(t, stdout.String())
@@ -34,13 +37,16 @@ func good() *result {
 		Takeover:  map[string][]time.Duration{"silo": {time.Second}, "leader": {2 * time.Second}},
 		AfterKill: []time.Duration{3 * time.Second}, AfterStall: []time.Duration{21 * time.Second}, AfterZone: []time.Duration{21 * time.Second},
 	}
+
 	for _, k := range kinds {
 		res.Faults[k] = 1
 	}
+
 	res.Shapes = map[shape]int{}
 	for _, s := range shapes {
 		res.Shapes[s.name] = 100
 	}
+
 	return res
 }
 
@@ -58,9 +64,15 @@ func TestBarsThatAreMissedAreSaid(t *testing.T) {
 		{"too few at the hottest list", func(r *result) { r.Shapes[shapes[4].name] = 44 }, false},
 		{"too few turns of the tally", func(r *result) { r.Raised = 44 }, false},
 		{"placed grains without the lane", func(r *result) { r.Seed = 8 }, false},
-		{"placed grains in the lane", func(r *result) { r.Seed, r.InLane = 8, 100 }, true},
+		{"placed grains in the lane", func(r *result) {
+			r.Seed = 8
+			r.InLane = 100
+		}, true},
 		{"no directory was restored", func(r *result) { r.Faults[restored] = 0 }, false},
-		{"no power cuts here", func(r *result) { r.Faults[powerCut], r.NoPower = 0, "no root" }, true},
+		{"no power cuts here", func(r *result) {
+			r.Faults[powerCut] = 0
+			r.NoPower = "no root"
+		}, true},
 		{"no power cut", func(r *result) { r.Faults[powerCut] = 0 }, false},
 		{"a kind of fault did not happen", func(r *result) { r.Faults[cutOne] = 0 }, false},
 		{"goodput does not come back", func(r *result) { r.Goodput.Worst = 0.49 }, false},
@@ -76,17 +88,21 @@ func TestBarsThatAreMissedAreSaid(t *testing.T) {
 		o := &options{seed: 7, seeds: 1, duration: wholeRun}
 		r := newReport(o)
 		sumSeeds(r, o, []*result{res})
+
 		ok := true
 		for _, b := range r.Bars {
 			ok = ok && b.OK
 		}
+
 		require.Equal(t, c.ok, ok, c.name)
 		var out bytes.Buffer
 		r.Print(&out)
+
 		if c.ok {
 			require.Contains(t, out.String(), "no bar missed")
 			continue
 		}
+
 		require.Contains(t, out.String(), "MISSED", c.name)
 		if len(res.Violations) > 0 {
 			require.Contains(t, out.String(), "--seed 7", "a violation comes with its seed")
@@ -96,7 +112,9 @@ func TestBarsThatAreMissedAreSaid(t *testing.T) {
 
 func TestNothingIsShownByNothing(t *testing.T) {
 	t.Parallel()
-	r, o := &report.Report{}, &options{duration: wholeRun}
+
+	r := &report.Report{}
+	o := &options{duration: wholeRun}
 	sumSeeds(r, o, nil)
 	(&takeovers{}).sum(r)
 	(&hangs{}).sum(r)
@@ -107,6 +125,7 @@ func TestNothingIsShownByNothing(t *testing.T) {
 	(&contentions{lasted: time.Second}).sum(r)
 	(&outages{rounds: 1}).sum(r)
 	(&damages{rounds: 1}).sum(r)
+
 	for _, b := range r.Bars {
 		require.Equal(t, b.Required == report.None, b.OK, b.Bar)
 	}
@@ -114,11 +133,14 @@ func TestNothingIsShownByNothing(t *testing.T) {
 
 func TestQuantiles(t *testing.T) {
 	t.Parallel()
+
 	var all []time.Duration
 	require.Zero(t, stats.NearestRank(all, 0.99))
+
 	for i := range 200 {
 		all = append(all, time.Duration(i+1))
 	}
+
 	require.EqualValues(t, 198, stats.NearestRank(all, 0.99))
 	require.EqualValues(t, 200, stats.NearestRank(all, 1))
 	require.EqualValues(t, 100, stats.NearestRank(all, 0.5))
@@ -126,6 +148,7 @@ func TestQuantiles(t *testing.T) {
 
 func TestHistoriesAreWritten(t *testing.T) {
 	t.Parallel()
+
 	h := newHistory()
 	o := &operation{Kind: register.Write, Key: "r"}
 	h.begin(o, time.Second)
@@ -136,12 +159,14 @@ func TestHistoriesAreWritten(t *testing.T) {
 	require.Len(t, ops, 2)
 	require.Equal(t, unanswered, ops[1].Outcome)
 	require.EqualValues(t, ops[1].ID, ops[1].Item)
+
 	file := filepath.Join(t.TempDir(), "history.jsonl")
 	require.NoError(t, writeHistory(file, ops))
 	b, err := os.ReadFile(file)
 	require.NoError(t, err)
 	lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
 	require.Len(t, lines, 2)
+
 	var read operation
 	require.NoError(t, json.Unmarshal(lines[0], &read))
 	require.Equal(t, *ops[0], read)
@@ -150,10 +175,12 @@ func TestHistoriesAreWritten(t *testing.T) {
 // Of a seed in which something was strange, it is said where its files are, without a violation too.
 func TestStrangeSeedsSayWhereTheirFilesAre(t *testing.T) {
 	t.Parallel()
+
 	require.False(t, (&result{Takeover: map[string][]time.Duration{"silo": {takeoverAtMost}}}).worthKeeping())
 	require.True(t, (&result{Missed: []string{"no turn began"}}).worthKeeping())
 	slow := &result{Takeover: map[string][]time.Duration{"silo": {time.Second}, "leader": {takeoverAtMost + 1}}, Dir: "over-there"}
 	require.True(t, slow.worthKeeping())
+
 	notes := strings.Join(seedsOf(&options{}, []*result{slow}).Notes, "\n")
 	require.Contains(t, notes, "over-there")
 }

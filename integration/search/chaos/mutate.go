@@ -77,12 +77,14 @@ func (s scenario) phase() phase {
 func (s scenario) run(ctx context.Context, off faults.Fault, e *experiment) (*result, error) {
 	k := &runs{}
 	e.mutate = string(off)
+
 	err := k.run(ctx, e, &run{places: s.places}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r.began = time.Now()
 			return s.play(ctx, r)
 		}
 	})
+
 	return k.result, err
 }
 
@@ -93,16 +95,19 @@ func (s scenario) both(ctx context.Context, e *experiment) error {
 		if err != nil {
 			return err
 		}
+
 		n := 0
 		for _, v := range res.Violations {
 			if v.Check == s.check {
 				n++
 			}
 		}
+
 		if off == faults.None {
 			e.report.Require(fmt.Sprintf("%s: violations with the check", s.fault), float64(len(res.Violations)), "0", len(res.Violations) == 0)
 			continue
 		}
+
 		e.report.Require(fmt.Sprintf("%s: violations without the check, of: %s", s.fault, s.check), float64(n), ">= 1", n > 0)
 		if n > 0 {
 			i := slices.IndexFunc(res.Violations, func(v violation) bool { return v.Check == s.check })
@@ -112,6 +117,7 @@ func (s scenario) both(ctx context.Context, e *experiment) error {
 			})
 		}
 	}
+
 	return nil
 }
 
@@ -122,18 +128,22 @@ func (r *run) isolateFollower(ctx context.Context, lasts time.Duration) error {
 	if err != nil {
 		return err
 	}
+
 	one, err := r.startChildClient(ctx, silos+2)
 	if err != nil {
 		return err
 	}
+
 	at, err := r.settled(ctx, spreadOver)
 	if err != nil {
 		return err
 	}
+
 	leader, err := r.leader(ctx)
 	if err != nil {
 		return err
 	}
+
 	victim := leader%silos + 1
 	its := owned(at, victim)
 	r.isolate(victim, most, one)
@@ -146,6 +156,7 @@ func (r *run) isolateFollower(ctx context.Context, lasts time.Duration) error {
 	asking.Wait()
 	r.heal(victim, true, most, one)
 	r.agree(ctx, most, one)
+
 	return context.Cause(ctx)
 }
 
@@ -156,6 +167,7 @@ func owned(at map[int]int64, silo int) (all []int) {
 			all = append(all, i)
 		}
 	}
+
 	slices.Sort(all)
 	return all
 }
@@ -166,12 +178,14 @@ func (r *run) callWrongSilo(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	const wrong = 2
 	s, err := newStray(r.addrs[wrong-1])
 	if err != nil {
 		return err
 	}
 	defer s.close()
+
 	for _, i := range owned(at, 1)[:20] {
 		key := string(bystanderKey(i))
 		for range 3 {
@@ -184,6 +198,7 @@ func (r *run) callWrongSilo(ctx context.Context) error {
 			r.history.end(o, seen, err)
 		}
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -197,33 +212,41 @@ func (r *run) delayRelay(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	leader, err := r.leader(ctx)
 	if err != nil {
 		return err
 	}
+
 	old := leader%silos + 1
 	third := old%silos + 1
-	from, to := string(bystanderKey(owned(at, old)[0])), string(bystanderKey(owned(at, third)[0]))
+	from := string(bystanderKey(owned(at, old)[0]))
+	to := string(bystanderKey(owned(at, third)[0]))
 	relay := func(within time.Duration) (*operation, error) {
 		o := &operation{Client: -1, Kind: register.Relay, Key: from, To: to}
 		err := r.load.call(r.load.clients[0], o, within)
 		return o, err
 	}
+
 	first, err := relay(answerWithin)
 	if err != nil {
 		return err
 	}
+
 	// The silo hears nothing more of the leader, so that its lease runs out; until then it may still call the
 	// third silo. What it sends there is held from when the lease is nearly over.
 	r.fabric.cut(pair{old, leader})
 	r.fabric.cut(pair{leader, old})
 	hold(ctx, leaseTime/2)
+
 	if _, err := relay(answerWithin); err != nil { // its connection to the third silo is not idle
 		return fmt.Errorf("a relay by a silo that has a lease: %w", err)
 	}
+
 	r.fabric.cut(pair{old, third})
 	var late sync.WaitGroup
 	late.Go(func() { _, _ = relay(answerWithin) }) // which nobody answers
+
 	for begin := time.Now(); ; hold(ctx, 20*time.Millisecond) {
 		o, err := relay(probeWithin)
 		if err == nil && o.Seen.By != first.Seen.By {
@@ -233,12 +256,14 @@ func (r *run) delayRelay(ctx context.Context) error {
 			return errNoSuccessor
 		}
 	}
+
 	r.fabric.mend(pair{old, third}, false)
 	late.Wait()
 	hold(ctx, time.Second) // for what has arrived to be done
 	r.fabric.mend(pair{old, leader}, true)
 	r.fabric.mend(pair{leader, old}, true)
 	_, err = r.settled(ctx, spreadOver)
+
 	return err
 }
 
@@ -254,10 +279,11 @@ func (r *run) contendUntil(ctx context.Context, lasts time.Duration, sets int, n
 			break
 		}
 	}
+
 	return nil
 }
 
-// unmarked says whether a set does not hold what the blocks that changed it have left.
+// unmarked reports whether a set does not hold what the blocks that changed it have left.
 func (r *run) unmarked(ctx context.Context) bool {
 	rest := &finalState{}
 	return r.load.readLists(ctx) == nil && rest.read(ctx, r.load) == nil && len(rest.checkMarks(r.history.ended())) > 0
@@ -270,5 +296,6 @@ func switchOff(fault string) error {
 			return err
 		}
 	}
+
 	return faults.Set(faults.Fault(fault))
 }

@@ -35,6 +35,7 @@ func resolver(self int) *net.Resolver {
 			defer ours.Close()
 			answer(ours, self)
 		}()
+
 		return theirs, nil
 	}}
 }
@@ -46,10 +47,12 @@ func answer(conn io.ReadWriter, self int) {
 		if _, err := io.ReadFull(conn, size[:]); err != nil {
 			return
 		}
+
 		query := make([]byte, binary.BigEndian.Uint16(size[:]))
 		if _, err := io.ReadFull(conn, query); err != nil {
 			return
 		}
+
 		reply, err := respond(query, self)
 		if err != nil {
 			return
@@ -75,23 +78,28 @@ func respond(query []byte, self int) ([]byte, error) {
 	if len(query) < dnsHeader {
 		return nil, fmt.Errorf("a query of %d bytes", len(query))
 	}
+
 	var labels []string
 	at := dnsHeader
 	for {
 		if at >= len(query) || at+1+int(query[at]) > len(query) || query[at] > 63 {
 			return nil, fmt.Errorf("a name that does not end in the query")
 		}
+
 		n := int(query[at])
 		at++
 		if n == 0 {
 			break
 		}
+
 		labels = append(labels, string(query[at:at+n]))
 		at += n
 	}
+
 	if at+4 > len(query) {
 		return nil, fmt.Errorf("a question without type and class")
 	}
+
 	kind := binary.BigEndian.Uint16(query[at:])
 	question := query[dnsHeader : at+4]
 
@@ -102,21 +110,26 @@ func respond(query []byte, self int) ([]byte, error) {
 	} else if kind == dnsA {
 		answers = 1
 	}
+
 	b := append([]byte(nil), query[:2]...)
 	for _, v := range []uint16{flags, 1, answers, 0, 0} {
 		b = binary.BigEndian.AppendUint16(b, v)
 	}
+
 	b = append(b, question...)
 	if answers > 0 {
 		ip := direct
 		if self != 0 && self != to {
 			ip = proxied(self, to)
 		}
+
 		for _, v := range []uint16{dnsQuestion, dnsA, dnsInternet, 0, 1, 4} { // which holds for a second
 			b = binary.BigEndian.AppendUint16(b, v)
 		}
+
 		b = append(b, ip.To4()...)
 	}
+
 	return b, nil
 }
 
@@ -126,9 +139,12 @@ func siloNamed(name string) (silo int, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	if number, ok = strings.CutSuffix(number, domain); !ok {
+
+	number, ok = strings.CutSuffix(number, domain)
+	if !ok {
 		return 0, false
 	}
+
 	silo, err := strconv.Atoi(number)
 	return silo, err == nil && silo > 0 && silo < 256
 }

@@ -80,12 +80,14 @@ func (p *pace) walkersRest(r *rand.Rand) time.Duration {
 func (l *load) deal() {
 	tick := time.NewTicker(dealEvery)
 	defer tick.Stop()
+
 	for began, last := time.Now(), time.Now(); ; {
 		select {
 		case <-l.stop:
 			return
 		case <-tick.C:
 		}
+
 		now := time.Now()
 		for range int(l.pace.rate(now.Sub(began), l.walks.committed.Load()) * now.Sub(last).Seconds()) {
 			select {
@@ -93,6 +95,7 @@ func (l *load) deal() {
 			default:
 			}
 		}
+
 		last = now
 	}
 }
@@ -105,24 +108,31 @@ func (c *caller) runPaced() {
 			return
 		case <-c.load.pace.turns:
 		}
+
 		span := 1
 		for n := c.random.IntN(100); n >= spanShares[span-1]; span++ {
 			n -= spanShares[span-1]
 		}
+
 		c.do(c.load.walks.drawAcross(c.random, coldPlaces(c.random)[:4+4*span], span))
 	}
 }
 
 // sumPaced ends the table with the bar. Only transactions over lists count as blocks, and only within the planned duration.
 func sumPaced(r *report.Report, o *options, results []*result) {
-	anomalies, amid, long := 0, 0, 0
+	anomalies := 0
+	amid := 0
+	long := 0
+
 	for _, res := range results {
 		anomalies += len(res.Violations)
 		amid += res.AmidFaults
 	}
+
 	if o.duration >= pacedRun {
 		long = len(results)
 	}
+
 	r.Figure("blocks that committed while a fault lasted", float64(amid))
 	r.Require("anomalies", float64(anomalies), "0", anomalies == 0 && len(results) > 0)
 	requireOfEach(r, "committed blocks", results, blocksIn(o.duration), func(res *result) int { return res.InTime })

@@ -18,12 +18,14 @@ func TestThePaceMakesUpForFaults(t *testing.T) {
 	t.Parallel()
 	p := newPace(pacedRun)
 	for seed := range uint64(50) {
-		faults, committed := brisk.plan(seed, pacedRun, silos+1), 0.0
+		faults := brisk.plan(seed, pacedRun, silos+1)
+		committed := 0.0
 		for at := time.Duration(0); at < pacedRun; at += dealEvery {
 			if !slices.ContainsFunc(faults, func(f fault) bool { return f.At <= at && at < f.At+f.occupies()+time.Second }) {
 				committed += p.rate(at, int64(committed)) * dealEvery.Seconds()
 			}
 		}
+
 		require.InDelta(t, 1.14*pacedBlocks, committed, 0.09*pacedBlocks, "seed %d", seed)
 	}
 }
@@ -45,6 +47,7 @@ func TestThePacedBar(t *testing.T) {
 		results[3] = &result{InTime: c.blocks, Violations: make([]violation, c.violations)}
 		r := &report.Report{}
 		sumPaced(r, &options{duration: c.lasts}, results)
+
 		for i, b := range r.Bars[len(r.Bars)-3:] {
 			require.Equal(t, c.ok[i], b.OK, "%+v: %s", c, b.Bar)
 		}
@@ -53,18 +56,24 @@ func TestThePacedBar(t *testing.T) {
 
 func TestRushesPassThroughTheHottestList(t *testing.T) {
 	t.Parallel()
-	w, r := &walks{ledgers: 6}, rand.New(rand.NewPCG(1, 2))
-	drawn, spans := map[shape]int{}, map[int]int{}
+
+	w := &walks{ledgers: 6}
+	r := rand.New(rand.NewPCG(1, 2))
+	drawn := map[shape]int{}
+	spans := map[int]int{}
 	for range 1000 {
-		hot, did := w.key(hottest, 0), ""
+		hot := w.key(hottest, 0)
+		did := ""
 		o := w.drawRush(r)
 		for _, s := range o.Steps {
 			if s.Key == hot {
 				did += string("rw"[s.Append])
 			}
 		}
+
 		require.LessOrEqual(t, len(o.Steps), mostSteps)
 		require.Equal(t, o.Shape == shapes[4].name, o.declines())
+
 		switch o.Shape {
 		case shapes[0].name:
 			require.Equal(t, "w", did)
@@ -77,11 +86,13 @@ func TestRushesPassThroughTheHottestList(t *testing.T) {
 		default:
 			require.True(t, strings.HasSuffix(did, "w"), did)
 		}
+
 		drawn[o.Shape]++
 		if slices.ContainsFunc(o.Steps, func(s lists.Step) bool { return s.Key != hot }) {
 			spans[min(w.span(o), 2)]++
 		}
 	}
+
 	require.Len(t, drawn, len(shapes))
 	require.Greater(t, min(spans[1], spans[2]), 200, "within its ledger, and beyond")
 }

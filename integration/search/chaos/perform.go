@@ -24,6 +24,7 @@ func perform(ctx context.Context, c *cluster.Client, o *operation) (seen registe
 	if !o.Own {
 		return act(ctx, c, o)
 	}
+
 	return txn.AtomicValue(ctx, c, func(ctx context.Context) (register.Seen, error) { return act(ctx, c, o) })
 }
 
@@ -43,6 +44,7 @@ func act(ctx context.Context, c *cluster.Client, o *operation) (seen register.Se
 		if err != nil {
 			return seen, err
 		}
+
 		items := slices.Collect(all)
 		return register.Seen{Value: int64(len(items)), Swapped: slices.Contains(items, o.Item)}, nil
 	case count:
@@ -54,6 +56,7 @@ func act(ctx context.Context, c *cluster.Client, o *operation) (seen register.Se
 	default:
 		err = fmt.Errorf("no operation %q", o.Kind)
 	}
+
 	return seen, err
 }
 
@@ -70,5 +73,6 @@ func turn(ctx context.Context, c grains.Caller, o *operation) (register.Seen, er
 	case register.Relay:
 		return r.Relay(ctx, o.ID, register.Key(o.To))
 	}
+
 	return r.Touch(ctx, o.ID)
 }

@@ -29,16 +29,19 @@ func placed(_ context.Context, e *experiment) error {
 	if err != nil {
 		return err
 	}
+
 	load := 0.0
 	for n := 1; n <= placedSilos; n++ {
 		if err := w.join(n); err != nil {
 			return err
 		}
 	}
+
 	before := w.holders()
 	for _, n := range loads(before) {
 		load = max(load, float64(n)*placedSilos/placedKeys)
 	}
+
 	e.report.Require(fmt.Sprintf("placement: keys of the fullest of %d silos with consecutive ports, beside an even share", placedSilos), load,
 		fmt.Sprintf("<= %v", mostLoad), load > 0 && load <= mostLoad)
 
@@ -46,14 +49,18 @@ func placed(_ context.Context, e *experiment) error {
 	if err := w.join(placedSilos + 1); err != nil {
 		return err
 	}
+
 	after := w.holders()
 	require := func(name string, moved, least int) {
 		ratio := math.Inf(1)
 		if least > 0 {
 			ratio = float64(moved) / float64(least)
 		}
-		e.report.Require("placement: keys that move when "+name+", beside the least possible", ratio, fmt.Sprintf("<= %v", mostMoved), moved > 0 && ratio <= mostMoved)
+
+		e.report.Require("placement: keys that move when "+name+", beside the least possible",
+			ratio, fmt.Sprintf("<= %v", mostMoved), moved > 0 && ratio <= mostMoved)
 	}
+
 	require(fmt.Sprintf("a silo joins %d", placedSilos), moved(before, after), placedKeys/(placedSilos+1))
 	gone := w.members[2]
 	if err := w.put(view.Remove{Run: gone}); err != nil {
@@ -62,21 +69,25 @@ func placed(_ context.Context, e *experiment) error {
 	if err := w.settle(); err != nil { // what others give each other because of that counts too
 		return err
 	}
+
 	require(fmt.Sprintf("one of %d silos is removed", placedSilos+1), moved(after, w.holders()), loads(after)[gone.ID])
 
 	four, err := newWorld()
 	if err != nil {
 		return err
 	}
+
 	for n := 1; n <= silos; n++ {
 		if err := four.join(n); err != nil {
 			return err
 		}
 	}
+
 	before = four.holders()
 	if err := four.join(silos + 1); err != nil {
 		return err
 	}
+
 	require(fmt.Sprintf("a silo joins %d", silos), moved(before, four.holders()), placedKeys/(silos+1))
 	return nil
 }
@@ -101,11 +112,13 @@ func (w *world) put(c view.Command) error {
 	if err != nil {
 		return err
 	}
+
 	for _, o := range a.Outcomes {
 		if o != view.Done {
 			return fmt.Errorf("the registry refused %T: %v", c, o)
 		}
 	}
+
 	return nil
 }
 
@@ -116,11 +129,13 @@ func (w *world) join(n int) error {
 	if err != nil {
 		return err
 	}
+
 	for _, c := range []view.Command{j, view.Ready{Run: j.Member.Run}} {
 		if err := w.put(c); err != nil {
 			return err
 		}
 	}
+
 	w.members = append(w.members, j.Member.Run)
 	return w.settle()
 }
@@ -132,14 +147,17 @@ func (w *world) settle() error {
 		for row := range w.Table().Rows {
 			if row.Holder != row.Target {
 				of := releases[row.Holder]
-				of.Run, of.Pool = row.Holder, row.Pool
+				of.Run = row.Holder
+				of.Pool = row.Pool
 				of.Held = append(of.Held, view.Held{Slot: row.Slot, Token: row.Token})
 				releases[row.Holder] = of
 			}
 		}
+
 		if len(releases) == 0 {
 			return nil
 		}
+
 		for _, m := range w.members { // in the same order each time
 			if of, ok := releases[m]; ok {
 				if err := w.put(of); err != nil {
@@ -148,6 +166,7 @@ func (w *world) settle() error {
 			}
 		}
 	}
+
 	return fmt.Errorf("slots of %d silos go on moving", len(w.members))
 }
 
@@ -157,10 +176,12 @@ func (w *world) holders() []view.SiloID {
 	for row := range w.Table().Rows {
 		bySlot[row.Slot] = row.Holder.ID
 	}
+
 	all := make([]view.SiloID, len(w.slots))
 	for i, slot := range w.slots {
 		all[i] = bySlot[slot]
 	}
+
 	return all
 }
 
@@ -178,5 +199,6 @@ func moved(before, after []view.SiloID) (n int) {
 			n++
 		}
 	}
+
 	return n
 }

@@ -103,16 +103,19 @@ func (f fault) what() string {
 	if f.Zone != "" {
 		s += " " + f.Zone
 	}
+
 	s += fmt.Sprintf(" for %v", f.For.Round(time.Millisecond))
 	for _, w := range f.Ways {
 		s += fmt.Sprintf(" %d→%d", w.From, w.To)
 	}
+
 	switch {
 	case f.Lose && f.Kind == restored:
 		s += ", the newest directory is lost"
 	case f.Lose:
 		s += ", what was held is lost"
 	}
+
 	if f.Turn != "" {
 		s += fmt.Sprintf(", a %s", f.Turn)
 	}
@@ -122,6 +125,7 @@ func (f fault) what() string {
 	if f.Delay > 0 {
 		s += fmt.Sprintf(" by %v to %v", f.Delay, f.Delay+f.Jitter)
 	}
+
 	return s
 }
 
@@ -153,6 +157,7 @@ func (t times) plan(seed uint64, d time.Duration, silos int) []fault {
 		}
 		all = append(all, t.series(r, begin, end, silos)...)
 	}
+
 	return all
 }
 
@@ -162,23 +167,28 @@ func (t times) series(r *rand.Rand, begin, end time.Duration, silos int) []fault
 	if t == brisk || longest(order) > end-begin {
 		order = slices.DeleteFunc(order, kind.ofWholeRuns)
 	}
+
 	r.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	if longest(order) > end-begin { // not all of them may fit
 		i := slices.Index(order, pausedTurn)
 		order[0], order[i] = order[i], order[0]
 	}
+
 	faults := make([]fault, len(order))
 	var busy time.Duration
 	for i, k := range order {
 		faults[i] = draw(r, k, silos)
 		busy += faults[i].occupies()
 	}
+
 	// What is left is shared out as the gaps, unequally.
-	weights, sum := make([]float64, len(order)), 0.0
+	weights := make([]float64, len(order))
+	sum := 0.0
 	for i := range weights {
 		weights[i] = 0.2 + r.Float64()
 		sum += weights[i]
 	}
+
 	left := max(0, end-begin-busy-leastGap*time.Duration(len(order)))
 	var series []fault
 	at := begin
@@ -188,13 +198,16 @@ func (t times) series(r *rand.Rand, begin, end time.Duration, silos int) []fault
 		if over := f.Kind == delayed && i > 0 && r.IntN(2) == 0; over {
 			f.At = faults[i-1].At // on top of the fault before it
 		}
+
 		if f.At+f.occupies() > end {
 			break
 		}
+
 		faults[i].At = f.At
 		series = append(series, f)
 		at = max(at, f.At+f.occupies())
 	}
+
 	return series
 }
 
@@ -208,6 +221,7 @@ func (f fault) occupies() time.Duration {
 	case stalledDisk:
 		return diskTimeout + spans[killed].most + f.For + comesBack
 	}
+
 	return f.For
 }
 
@@ -221,15 +235,18 @@ func draw(r *rand.Rand, k kind, silos int) fault {
 			peers = append(peers, s)
 		}
 	}
+
 	if r.IntN(2) == 0 { // one neighbour, else all
 		peers = peers[r.IntN(len(peers)):][:1]
 	}
+
 	out := r.IntN(2) == 0
 	switch k {
 	case killedLead, powerCut:
 		f.Silo = 0
 	case lostZone:
-		f.Silo, f.Zone = 0, fourSilos[0]
+		f.Silo = 0
+		f.Zone = fourSilos[0]
 	case damaged:
 		f.Random = r.Uint64()
 	case stalledDisk:
@@ -248,6 +265,7 @@ func draw(r *rand.Rand, k kind, silos int) fault {
 				f.Ways = append(f.Ways, pair{p, f.Silo})
 			}
 		}
+
 		f.Lose = r.IntN(2) == 0
 	case delayed:
 		f.Silo = 0
@@ -255,5 +273,6 @@ func draw(r *rand.Rand, k kind, silos int) fault {
 		f.Delay = time.Duration(5+r.IntN(30)) * time.Millisecond
 		f.Jitter = time.Duration(1+r.IntN(40)) * time.Millisecond
 	}
+
 	return f
 }

@@ -29,9 +29,11 @@ func TestEverySeriesHasEveryKindOfFaultAndACalm(t *testing.T) {
 				s := spans[f.Kind]
 				require.True(t, s.least <= f.For && f.For <= s.most, "seed %d: %v", seed, f)
 			}
+
 			for _, k := range kinds {
 				require.GreaterOrEqual(t, had[k], series, "seed %d has no %s in some series:\n%v", seed, k, all)
 			}
+
 			require.True(t, slices.IsSortedFunc(all, func(a, b fault) int { return int(a.At - b.At) }), "seed %d", seed)
 		}
 	}
@@ -54,6 +56,7 @@ func TestMostSilosAreLeftAlone(t *testing.T) {
 
 func TestCutsAreOfOneSilo(t *testing.T) {
 	t.Parallel()
+
 	had := map[int]int{} // by how many directions
 	for seed := range uint64(200) {
 		for _, f := range plan(seed, wholeRun, silos) {
@@ -71,6 +74,7 @@ func TestCutsAreOfOneSilo(t *testing.T) {
 			}
 		}
 	}
+
 	for _, n := range []int{1, 2, 4} {
 		require.Positive(t, had[n], "no cut of %d directions in 200 seeds", n)
 	}

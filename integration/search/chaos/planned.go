@@ -37,10 +37,12 @@ type drains struct {
 func draining(ctx context.Context, e *experiment) error {
 	d := &drains{}
 	defer func() { d.sum(e.report) }()
+
 	rounds := silos
 	if e.short {
 		rounds = 1
 	}
+
 	type times struct{ quiet, begin, end int64 }
 	var all []times
 	r := &run{}
@@ -51,26 +53,32 @@ func draining(ctx context.Context, e *experiment) error {
 					if _, err := r.settled(ctx, spreadOver); err != nil {
 						return err
 					}
+
 					hold(ctx, time.Second) // the questions of who has what are over
 					t := times{quiet: register.Now()}
 					hold(ctx, quietFor)
 					t.begin = register.Now()
 					err := s.stop()
 					t.end = register.Now()
+
 					if err != nil {
 						return err
 					}
+
 					r.say("%s: silo %d drained in %v", r.name, s.number, time.Duration(t.end-t.begin).Round(time.Millisecond))
 					all = append(all, t)
 					hold(ctx, 2*afterDrain)
+
 					if err := s.start(ctx); err != nil {
 						return err
 					}
 				}
+
 				return nil
 			})
 		}
 	})
+
 	for _, t := range all {
 		d.quiet = append(d.quiet, took(within(r.ops, t.quiet, t.begin))...)
 		during := within(r.ops, t.begin, t.end+int64(afterDrain))
@@ -79,6 +87,7 @@ func draining(ctx context.Context, e *experiment) error {
 		d.calls += len(during)
 		d.lasted = append(d.lasted, time.Duration(t.end-t.begin))
 	}
+
 	return err
 }
 
@@ -89,23 +98,28 @@ func (d *drains) sum(r *report.Report) {
 	if quiet.p99 > 0 {
 		ratio = float64(during.p99) / float64(quiet.p99)
 	}
+
 	r.Require("planned drain: calls that failed", float64(len(d.failed)), "0", d.calls > 0 && len(d.failed) == 0)
 	r.Require("planned drain: p99 of calls, beside the quiet one", ratio, fmt.Sprintf("<= %d", mostDrainTail), ratio > 0 && ratio <= mostDrainTail)
 	r.Figure("planned drain: calls meanwhile", float64(d.calls))
+
 	if len(d.lasted) > 0 {
 		r.Figure("planned drain: the longest took, s", slices.Max(d.lasted).Seconds())
 	}
+
 	s := &report.Section{
 		Title:   "a silo is told to end (SIGTERM) under load: how long calls take, until a second after it has ended",
 		Columns: report.Row{"", "calls", "p50", "p90", "p99", "max"},
 		Notes:   notesOf(d.failed),
 	}
+
 	for _, row := range []struct {
 		name string
 		spread
 	}{{"quiet", quiet}, {"drain", during}} {
 		s.Rows = append(s.Rows, report.Row{row.name, row.n, fine(row.p50), fine(row.p90), fine(row.p99), fine(row.max)})
 	}
+
 	r.Sections = append(r.Sections, s)
 }
 
@@ -120,6 +134,7 @@ func notesOf(bad []*operation) (notes []string) {
 		notes = append(notes, fmt.Sprintf("failed: operation %d (%s of %s) after %v: %s: %s",
 			o.ID, o.Kind, o.Key, fine(time.Duration(o.Return-o.Invoke)), o.Outcome, o.Error))
 	}
+
 	return notes
 }
 
@@ -136,10 +151,12 @@ type rolls struct {
 func rolling(ctx context.Context, e *experiment) error {
 	w := &rolls{}
 	defer func() { w.sum(e.report) }()
+
 	rounds := 2
 	if e.short {
 		rounds = 1
 	}
+
 	r := &run{}
 	var begin, end int64
 	err := w.run(ctx, e, r, func(r *run) func(context.Context) error {
@@ -148,6 +165,7 @@ func rolling(ctx context.Context, e *experiment) error {
 			return r.underLoad(ctx, func(ctx context.Context) error {
 				hold(ctx, 3*time.Second)
 				begin = register.Now()
+
 				for range rounds {
 					for _, s := range r.silos {
 						if err := s.stop(); err != nil {
@@ -156,15 +174,18 @@ func rolling(ctx context.Context, e *experiment) error {
 						if err := s.start(ctx); err != nil {
 							return err
 						}
+
 						r.say("%s: silo %d is back", r.name, s.number)
 					}
 				}
+
 				hold(ctx, 3*time.Second)
 				end = register.Now()
 				return nil
 			})
 		}
 	})
+
 	w.lasted = time.Duration(end - begin)
 	for _, o := range within(r.ops, begin, end) {
 		if o.Deadline-o.Invoke == int64(impatientWithin) {
@@ -173,6 +194,7 @@ func rolling(ctx context.Context, e *experiment) error {
 			w.patient = append(w.patient, o)
 		}
 	}
+
 	return err
 }
 
@@ -191,6 +213,7 @@ func (w *rolls) sum(r *report.Report) {
 	r.Figure("rolling restart: p99 of calls, ms", float64(times.p99)/1e6)
 	r.Figure("rolling restart: the longest call, s", times.max.Seconds())
 	r.Figure("rolling restart: it took, s", w.lasted.Seconds())
+
 	r.Sections = append(r.Sections, &report.Section{
 		Title:   "a rolling restart under load: what became of calls",
 		Columns: report.Row{"callers", "calls", "ok", "refused", "unknown", "untyped", "unanswered"},

@@ -32,6 +32,7 @@ func pairs(n int) (all []pair) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -70,16 +71,20 @@ func newFabric(seed uint64, ports [][]int) (*fabric, error) {
 		close(open)
 		f.ways[p] = &way{open: open, passes: true}
 	}
+
 	for _, p := range pairs(len(ports)) {
 		for _, port := range ports[p.To-1] {
 			l, err := net.Listen("tcp", net.JoinHostPort(proxied(p.From, p.To).String(), strconv.Itoa(port)))
 			if err != nil {
-				return nil, errors.Join(fmt.Errorf("the proxy from silo %d to silo %d: %w (it needs all of 127.0.0.0/8 on loopback, which Linux has)", p.From, p.To, err), f.close())
+				return nil, errors.Join(fmt.Errorf("the proxy from silo %d to silo %d: %w (it needs all of 127.0.0.0/8 on loopback, which Linux has)",
+					p.From, p.To, err), f.close())
 			}
+
 			f.listeners = append(f.listeners, l)
 			f.tasks.Go(func() { f.serve(l, p.From, p.To, net.JoinHostPort(direct.String(), strconv.Itoa(port))) })
 		}
 	}
+
 	return f, nil
 }
 
@@ -89,12 +94,14 @@ func (f *fabric) close() error {
 	for _, l := range f.listeners {
 		errs = append(errs, l.Close())
 	}
+
 	f.mu.Lock()
 	f.closed = true
 	for r := range f.relays {
 		r.end()
 	}
 	f.mu.Unlock()
+
 	f.tasks.Wait()
 	return errors.Join(errs...)
 }
@@ -104,8 +111,10 @@ func (f *fabric) cut(p pair) {
 	w := f.ways[p]
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.passes {
-		w.passes, w.open = false, make(chan struct{})
+		w.passes = false
+		w.open = make(chan struct{})
 	}
 }
 
@@ -115,9 +124,11 @@ func (f *fabric) mend(p pair, lose bool) {
 	if lose {
 		f.lose(p)
 	}
+
 	w := f.ways[p]
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if !w.passes {
 		w.passes = true
 		close(w.open)
@@ -137,6 +148,7 @@ func (f *fabric) setShut(from, to int, shut bool) {
 	w.mu.Lock()
 	w.shut = shut
 	w.mu.Unlock()
+
 	if shut {
 		f.lose(p)
 	}
@@ -146,6 +158,7 @@ func (f *fabric) setShut(from, to int, shut bool) {
 func (f *fabric) lose(p pair) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for r := range f.relays {
 		if r.between(p) {
 			r.end()
@@ -170,17 +183,20 @@ func (f *fabric) slow(p pair, delay, jitter time.Duration) {
 	w := f.ways[p]
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.delay, w.jitter = delay, jitter
+	w.delay = delay
+	w.jitter = jitter
 }
 
 // lag is how long a piece is under way.
 func (w *way) lag(r *rand.Rand) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	d := w.delay
 	if w.jitter > 0 {
 		d += time.Duration(r.Int64N(int64(w.jitter)))
 	}
+
 	return d
 }
 
@@ -188,11 +204,14 @@ func (w *way) lag(r *rand.Rand) time.Duration {
 func (w *way) await(ended <-chan struct{}) bool {
 	for {
 		w.mu.Lock()
-		passes, open := w.passes, w.open
+		passes := w.passes
+		open := w.open
 		w.mu.Unlock()
+
 		if passes {
 			return true
 		}
+
 		select {
 		case <-open:
 		case <-ended:
@@ -241,8 +260,10 @@ func (r *relay) end() {
 
 func (f *fabric) relay(conn net.Conn, from, to int, addr string) {
 	r := &relay{from: from, to: to, dialing: conn, ended: make(chan struct{})}
+
 	// The first packets cross too: nobody is reached through a cut, in either direction.
-	there, back := f.ways[pair{from, to}], f.ways[pair{to, from}]
+	there := f.ways[pair{from, to}]
+	back := f.ways[pair{to, from}]
 	f.mu.Lock()
 	number := f.dialed
 	f.dialed++
@@ -251,19 +272,23 @@ func (f *fabric) relay(conn net.Conn, from, to int, addr string) {
 	}
 	closed := f.closed
 	f.mu.Unlock()
+
 	defer func() {
 		r.end()
 		f.mu.Lock()
 		delete(f.relays, r)
 		f.mu.Unlock()
 	}()
+
 	if closed || there.isShut() || !there.await(r.ended) || !back.await(r.ended) {
 		return
 	}
+
 	serving, err := net.Dial("tcp", addr)
 	if err != nil {
 		return
 	}
+
 	f.mu.Lock() // against end, which may run at any time
 	select {
 	case <-r.ended:
@@ -274,6 +299,7 @@ func (f *fabric) relay(conn net.Conn, from, to int, addr string) {
 		r.serving = serving
 	}
 	f.mu.Unlock()
+
 	var halves sync.WaitGroup
 	halves.Go(func() { r.pump(there, serving, conn, rand.New(rand.NewPCG(f.seed, 2*number))) })
 	halves.Go(func() { r.pump(back, conn, serving, rand.New(rand.NewPCG(f.seed, 2*number+1))) })
@@ -300,6 +326,7 @@ func (r *relay) pump(w *way, dst, src net.Conn, random *rand.Rand) {
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		defer close(pieces)
+
 		for b := make([]byte, pieceSize); ; {
 			n, err := src.Read(b)
 			switch lag := w.lag(random); {
@@ -317,6 +344,7 @@ func (r *relay) pump(w *way, dst, src net.Conn, random *rand.Rand) {
 					return
 				}
 			}
+
 			if err != nil {
 				if !errors.Is(err, io.EOF) { // a reset is one for both, once what came before it has crossed
 					select {
@@ -324,13 +352,16 @@ func (r *relay) pump(w *way, dst, src net.Conn, random *rand.Rand) {
 					case <-r.ended:
 					}
 				}
+
 				return
 			}
 		}
 	})
 	defer reading.Wait()
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for p := range pieces {
 		timer.Reset(time.Until(p.due))
 		select {
@@ -338,22 +369,28 @@ func (r *relay) pump(w *way, dst, src net.Conn, random *rand.Rand) {
 		case <-r.ended:
 			return
 		}
+
 		if !w.await(r.ended) {
 			return
 		}
+
 		if p.bytes == nil {
 			r.end()
 			return
 		}
+
 		if _, err := dst.Write(p.bytes); err != nil {
 			r.end()
 			return
 		}
+
 		queued.Add(-1)
 	}
+
 	if !w.await(r.ended) {
 		return
 	}
+
 	if tcp, ok := dst.(*net.TCPConn); ok {
 		_ = tcp.CloseWrite() // whose reader may be gone
 	}

@@ -19,13 +19,19 @@ import (
 // between returns a fabric of two silos, and both ends of a connection that silo 1 has dialled to silo 2.
 func between(t *testing.T) (f *fabric, one, two net.Conn) {
 	t.Helper()
+
 	ports, err := freePorts(2)
 	require.NoError(t, err)
 	f, err = newFabric(1, ports)
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", net.JoinHostPort(direct.String(), strconv.Itoa(ports[1][0])))
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, f.close()); l.Close() })
+
+	t.Cleanup(func() {
+		require.NoError(t, f.close())
+		l.Close()
+	})
+
 	accepted := make(chan net.Conn, 1)
 	go func() {
 		c, err := l.Accept()
@@ -33,17 +39,25 @@ func between(t *testing.T) (f *fabric, one, two net.Conn) {
 			accepted <- c
 		}
 	}()
+
 	one, err = net.Dial("tcp", net.JoinHostPort(proxied(1, 2).String(), strconv.Itoa(ports[1][0])))
 	require.NoError(t, err)
+
 	select {
 	case two = <-accepted:
 	case <-time.After(10 * time.Second):
 		t.Fatal("the connection is not passed on")
 	}
-	t.Cleanup(func() { one.Close(); two.Close() })
+
+	t.Cleanup(func() {
+		one.Close()
+		two.Close()
+	})
+
 	for _, c := range []net.Conn{one, two} {
 		require.NoError(t, c.SetDeadline(time.Now().Add(20*time.Second)))
 	}
+
 	return f, one, two
 }
 
@@ -72,6 +86,7 @@ func silent(t *testing.T, c net.Conn) {
 
 func TestProxyCutsOneDirection(t *testing.T) {
 	t.Parallel()
+
 	f, one, two := between(t)
 	say(t, one, "there")
 	hear(t, two, "there")
@@ -94,11 +109,13 @@ func TestProxyCutsOneDirection(t *testing.T) {
 
 func TestProxyLosesWhatACutHeld(t *testing.T) {
 	t.Parallel()
+
 	f, one, two := between(t)
 	f.cut(pair{1, 2})
 	say(t, one, "lost")
 	silent(t, two)
 	f.mend(pair{1, 2}, true)
+
 	for _, c := range []net.Conn{one, two} {
 		_, err := c.Read(make([]byte, 1))
 		require.Error(t, err)
@@ -116,39 +133,47 @@ func TestNobodyConnectsThroughACut(t *testing.T) {
 		silent(t, c)
 		f.mend(p, true)
 		require.NoError(t, c.SetReadDeadline(time.Now().Add(20*time.Second)))
+
 		_, err = c.Read(make([]byte, 1))
 		require.Error(t, err)
 		require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
+
 		c.Close()
 	}
 }
 
 func TestProxyKnowsNoWay(t *testing.T) {
 	t.Parallel()
+
 	f, one, two := between(t)
 	f.shut(1, 2)
+
 	for _, c := range []net.Conn{one, two} {
 		_, err := c.Read(make([]byte, 1))
 		require.Error(t, err)
 		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the connection is broken")
 	}
+
 	refused := func() bool {
 		c, err := net.Dial("tcp", one.RemoteAddr().String())
 		if err != nil {
 			return true
 		}
 		defer c.Close()
+
 		require.NoError(t, c.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
 		_, err = c.Read(make([]byte, 1))
 		return !errors.Is(err, os.ErrDeadlineExceeded)
 	}
 	require.True(t, refused(), "at once")
+
 	f.unshut(1, 2)
 	require.False(t, refused())
 }
 
 func TestProxyDelaysAndKeepsOrder(t *testing.T) {
 	t.Parallel()
+
 	f, one, two := between(t)
 	const delay = 60 * time.Millisecond
 	f.slow(pair{1, 2}, delay, delay)
@@ -156,6 +181,7 @@ func TestProxyDelaysAndKeepsOrder(t *testing.T) {
 	say(t, one, "late")
 	hear(t, two, "late")
 	require.GreaterOrEqual(t, time.Since(begin), delay)
+
 	f.slow(pair{1, 2}, 0, 3*time.Millisecond)
 	r := rand.New(rand.NewPCG(1, 1))
 	var sent []byte
@@ -166,23 +192,28 @@ func TestProxyDelaysAndKeepsOrder(t *testing.T) {
 		}
 		sent = append(sent, b...)
 	}
+
 	go func() {
 		for chunk := range slices.Chunk(sent, 1777) {
 			if _, err := one.Write(chunk); err != nil {
 				return
 			}
 		}
+
 		_ = one.(*net.TCPConn).CloseWrite()
 	}()
+
 	got, err := io.ReadAll(two)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(sent, got), "%d bytes sent, %d arrived", len(sent), len(got))
+
 	say(t, two, "the other half is open")
 	hear(t, one, "the other half is open")
 }
 
 func TestProxyPassesOnAReset(t *testing.T) {
 	t.Parallel()
+
 	_, one, two := between(t)
 	require.NoError(t, two.(*net.TCPConn).SetLinger(0))
 	require.NoError(t, two.Close())
@@ -193,16 +224,20 @@ func TestProxyPassesOnAReset(t *testing.T) {
 
 func TestProxyHoldsASenderBack(t *testing.T) {
 	t.Parallel()
+
 	f, one, _ := between(t)
 	f.cut(pair{1, 2})
 	require.NoError(t, one.SetWriteDeadline(time.Now().Add(300*time.Millisecond)))
+
 	n := 0
 	for b := make([]byte, 1<<20); ; {
 		m, err := one.Write(b)
-		if n += m; err != nil {
+		n += m
+		if err != nil {
 			require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 			break
 		}
+
 		require.Less(t, n, 1<<30, "what is cut off is held without a bound")
 	}
 }
@@ -223,6 +258,7 @@ func TestNamesAreResolvedForEachSilo(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{c.want}, addrs)
 	}
+
 	for _, name := range []string{"silo-0.chaos", "silo-x.chaos", "silo-2.elsewhere", "example.org"} {
 		_, err := resolver(1).LookupHost(context.Background(), name)
 		var dns *net.DNSError
@@ -234,7 +270,14 @@ func TestNamesAreResolvedForEachSilo(t *testing.T) {
 func TestQueriesThatAreNone(t *testing.T) {
 	t.Parallel()
 	header := make([]byte, dnsHeader)
-	for _, query := range [][]byte{nil, header[:5], header, append(slices.Clone(header), 5, 'a'), append(slices.Clone(header), 200), append(slices.Clone(header), 1, 'a', 0, 0)} {
+	for _, query := range [][]byte{
+		nil,
+		header[:5],
+		header,
+		append(slices.Clone(header), 5, 'a'),
+		append(slices.Clone(header), 200),
+		append(slices.Clone(header), 1, 'a', 0, 0),
+	} {
 		_, err := respond(query, 1)
 		require.Error(t, err, "%v", query)
 	}

@@ -28,8 +28,10 @@ const (
 // newReport is a report of nothing yet.
 func newReport(o *options) *report.Report {
 	r := &report.Report{
-		Environment: fmt.Sprintf("%s; %d silo processes, %d callers of %d clients; seeds from %d on, %v each", report.Machine(), silos, clients*callersPerClient, clients, o.seed, o.duration),
+		Environment: fmt.Sprintf("%s; %d silo processes, %d callers of %d clients; seeds from %d on, %v each",
+			report.Machine(), silos, clients*callersPerClient, clients, o.seed, o.duration),
 	}
+
 	if o.ledgers > 0 {
 		r.Environment += fmt.Sprintf("; %d ledgers, and a fourth silo in seeds", o.ledgers)
 	}
@@ -48,6 +50,7 @@ func newReport(o *options) *report.Report {
 	if o.mutate != "" {
 		r.Environment += "; WITHOUT A SAFETY CHECK: " + o.mutate
 	}
+
 	return r
 }
 
@@ -62,6 +65,7 @@ func sumSeeds(r *report.Report, o *options, results []*result) {
 	sumFaults(r, o, results)
 	sumGoodput(r, results)
 	sumTakeover(r, o, results)
+
 	if o.paced {
 		sumPaced(r, o, results)
 	} else if o.whole() {
@@ -83,6 +87,7 @@ func requireOfEach(r *report.Report, what string, results []*result, need float6
 			least = n
 		}
 	}
+
 	r.Require(what+", the least of a seed", float64(least), fmt.Sprintf(">= %.0f", need), len(results) > 0 && float64(least) >= need)
 }
 
@@ -92,24 +97,32 @@ const shownViolations = 8
 // seedsOf lists what each seed has shown.
 func seedsOf(o *options, results []*result) *report.Section {
 	s := &report.Section{
-		Title:   "seeds: what was made, answered and found",
-		Columns: report.Row{"seed", "operations", "ok", "refused", "unknown", "faults", "transactions", "quiet/s", "goodput", "takeover 99 %", "slowest", "stalled", "violations"},
+		Title: "seeds: what was made, answered and found",
+		Columns: report.Row{
+			"seed", "operations", "ok", "refused", "unknown", "faults", "transactions",
+			"quiet/s", "goodput", "takeover 99 %", "slowest", "stalled", "violations",
+		},
 	}
-	s.Notes = append(s.Notes, "Goodput is that of the worst 5 s away from faults, beside the quiet one; stalled is how long the machine did not let the clients' process run.")
+
+	s.Notes = append(s.Notes,
+		"Goodput is that of the worst 5 s away from faults, beside the quiet one; stalled is how long the machine did not let the clients' process run.")
 	for _, res := range results {
 		faults := 0
 		for _, n := range res.Faults {
 			faults += n
 		}
+
 		took := slices.Concat(res.Takeover["silo"], res.Takeover["leader"])
 		s.Rows = append(s.Rows, report.Row{
 			res.Seed, res.Operations, res.Checked, res.Outcomes[refused], res.Outcomes[unknown], faults, res.Walked,
 			report.Number(res.Goodput.Quiet), report.Number(res.Goodput.Worst), stats.NearestRank(took, takeoverShare).Round(time.Millisecond),
 			res.Slowest.Round(time.Millisecond), res.Stalled.Round(time.Millisecond), len(res.Violations),
 		})
+
 		for _, m := range res.Missed {
 			s.Notes = append(s.Notes, fmt.Sprintf("seed %d: a fault could not be made: %s", res.Seed, m))
 		}
+
 		for i, v := range res.Violations {
 			if i == shownViolations {
 				s.Notes = append(s.Notes, fmt.Sprintf("seed %d: and %d more", res.Seed, len(res.Violations)-i))
@@ -117,16 +130,20 @@ func seedsOf(o *options, results []*result) *report.Section {
 			}
 			s.Notes = append(s.Notes, fmt.Sprintf("seed %d: VIOLATION: %s:\n    %s", res.Seed, v.Check, v.Detail))
 		}
+
 		if len(res.Violations) > 0 || res.Dir != "" {
 			s.Notes = append(s.Notes, fmt.Sprintf("seed %d: histories, journals and logs are in %s; once more: %s", res.Seed, res.Dir, again(o, res.Seed)))
 		}
 	}
+
 	return s
 }
 
 // again is the command that runs a seed again.
 func again(o *options, seed uint64) string {
-	parts := []string{"go run -tags faults ./integration/search/chaos", "--only", random, "--seed", strconv.FormatUint(seed, 10), "--duration", o.duration.String()}
+	parts := []string{
+		"go run -tags faults ./integration/search/chaos", "--only", random, "--seed", strconv.FormatUint(seed, 10), "--duration", o.duration.String(),
+	}
 	if o.mutate != "" {
 		parts = append(parts, "--mutate", o.mutate)
 	}
@@ -139,6 +156,7 @@ func again(o *options, seed uint64) string {
 	if o.placed {
 		parts = append(parts, "--placed")
 	}
+
 	return strings.Join(parts, " ") + ledgersFlag(o.ledgers) + tuningsFlag(o.tunings)
 }
 
@@ -152,6 +170,7 @@ func sumViolations(r *report.Report, results []*result) {
 				}
 			}
 		}
+
 		r.Require("violations: "+string(c), float64(n), "0", n == 0 && len(results) > 0)
 	}
 }
@@ -162,6 +181,7 @@ func sumOperations(r *report.Report, o *options, results []*result) {
 	for _, res := range results {
 		all += res.Checked
 	}
+
 	r.Figure("successful checked operations", float64(all))
 	sumTransactions(r, o, results)
 }
@@ -175,6 +195,7 @@ func sumTransactions(r *report.Report, o *options, results []*result) {
 		restores += len(res.Restores)
 		flips = append(flips, res.Flips...)
 	}
+
 	need := math.Floor(walkedPerMinute * o.duration.Minutes() * float64(max(1, o.seeds)))
 	r.Require("transactions over lists that were checked", float64(walked), fmt.Sprintf(">= %.0f", need), len(results) > 0 && float64(walked) >= need)
 	r.Figure("starts with an older copy of a directory that were refused", float64(restores))
@@ -196,6 +217,7 @@ func sumFaults(r *report.Report, o *options, results []*result) {
 			r.Figure("faults: "+string(k)+", skipped: "+results[none].NoPower, 0)
 			continue
 		}
+
 		n := 0
 		for _, res := range results {
 			n += res.Faults[k]
@@ -203,17 +225,23 @@ func sumFaults(r *report.Report, o *options, results []*result) {
 				paused++
 			}
 		}
+
 		if !o.whole() || o.paced && k.ofWholeRuns() {
 			r.Figure("faults: "+string(k), float64(n))
 			continue
 		}
+
 		r.Require("faults: "+string(k), float64(n), fmt.Sprintf(">= %d", max(1, len(results))), n >= max(1, len(results)))
 	}
-	r.Require("seeds with a pause in the middle of a turn for longer than a lease", float64(paused), fmt.Sprintf(">= %d", max(1, len(results))), paused >= max(1, len(results)))
+
+	r.Require("seeds with a pause in the middle of a turn for longer than a lease",
+		float64(paused), fmt.Sprintf(">= %d", max(1, len(results))), paused >= max(1, len(results)))
 }
 
 func sumGoodput(r *report.Report, results []*result) {
-	worst, windows, all := math.Inf(1), 0, len(results) > 0
+	worst := math.Inf(1)
+	windows := 0
+	all := len(results) > 0
 	for _, res := range results {
 		all = all && res.Goodput.Windows > 0
 		windows += res.Goodput.Windows
@@ -221,6 +249,7 @@ func sumGoodput(r *report.Report, results []*result) {
 			worst = min(worst, res.Goodput.Worst)
 		}
 	}
+
 	r.Require("goodput of the worst 5 s, beside the quiet one", worst, fmt.Sprintf(">= %v", leastGoodput), all && worst >= leastGoodput)
 	r.Figure("windows of goodput", float64(windows))
 }
@@ -231,6 +260,7 @@ func sumTakeover(r *report.Report, o *options, results []*result) {
 		for _, res := range results {
 			took = append(took, res.Takeover[who]...)
 		}
+
 		if o.whole() || len(took) > 0 {
 			requireTakeover(r, "killed "+who+", among other faults", took)
 		}

@@ -33,8 +33,10 @@ func (r *run) prepareCopy(ctx context.Context, f fault) {
 	if r.copies == nil {
 		r.copies = map[time.Duration]*oldCopy{}
 	}
+
 	c := &oldCopy{dir: filepath.Join(r.dir, fmt.Sprint("copy-", len(r.copies))), done: make(chan struct{})}
 	r.copies[f.At] = c
+
 	r.faulting.Go(func() {
 		defer close(c.done)
 		hold(ctx, time.Until(r.began.Add(f.At-copyAge)))
@@ -47,10 +49,12 @@ func (r *run) prepareCopy(ctx context.Context, f fault) {
 func (s *member) copyTo(dir string) error {
 	s.fault.Lock()
 	defer s.fault.Unlock()
+
 	if s.signal(sigStop) == nil { // else it has ended
 		defer func() { _ = s.signal(sigCont) }()
 		time.Sleep(10 * time.Millisecond) // for its threads to leave the kernel
 	}
+
 	return baddisk.Copy(s.dir, dir)
 }
 
@@ -58,26 +62,32 @@ func (s *member) copyTo(dir string) error {
 // acknowledged, and whom it has voted for. Then the newest directory is put back, or else an empty silo takes its place.
 func (r *run) restore(ctx context.Context, s *member, f fault) error {
 	c := r.copies[f.At]
-	if <-c.done; c.err != nil {
+	<-c.done
+	if c.err != nil {
 		return c.err
 	}
 	defer os.RemoveAll(c.dir)
+
 	hold(ctx, time.Until(c.at.Add(copyAge)))
 	s.fault.Lock()
 	defer s.fault.Unlock()
+
 	kill := s.kill
 	if f.Lose {
 		kill = func() error { return r.onceReplicated(ctx, s.kill) }
 	}
+
 	if err := kill(); err != nil {
 		r.revive(ctx, s)
 		return err
 	}
+
 	newest := s.dir + "-newest"
 	if err := os.Rename(s.dir, newest); err != nil {
 		r.revive(ctx, s)
 		return err
 	}
+
 	err := baddisk.Copy(c.dir, s.dir)
 	if err == nil {
 		hold(ctx, f.For)
@@ -86,17 +96,21 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 			r.expectRefusal(ctx, s, time.Since(c.at))
 		}
 	}
+
 	if failed := errors.Join(os.RemoveAll(s.dir), os.Rename(newest, s.dir)); failed != nil {
 		return errors.Join(err, failed)
 	}
+
 	if !f.Lose {
 		r.revive(ctx, s)
 		return err
 	}
+
 	s.damaged.Store(nil)
 	if failed := r.startEmpty(ctx, s); failed != nil && ctx.Err() == nil {
 		r.violate(found(checkSilosStand, "%v", failed))
 	}
+
 	return err
 }
 
@@ -106,8 +120,10 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 func (r *run) onceReplicated(ctx context.Context, end func() error) error {
 	r.load.loose.Lock()
 	defer r.load.loose.Unlock()
+
 	bounded, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
+
 	for {
 		all, err := r.load.clients[0].Audit(bounded)
 		for _, kinds := range all {
@@ -115,11 +131,14 @@ func (r *run) onceReplicated(ctx context.Context, end func() error) error {
 				return kind != register.Added.Name && kind != register.Counted.Name
 			})
 		}
+
 		differ := apart(all)
 		if err == nil && len(all) == r.running() && len(differ) == 0 {
 			return end()
 		}
-		if hold(bounded, 100*time.Millisecond); bounded.Err() != nil {
+
+		hold(bounded, 100*time.Millisecond)
+		if bounded.Err() != nil {
 			return errors.Join(fmt.Errorf("%d silos answer, and these replicas still differ: %v", len(all), differ), err, end())
 		}
 	}

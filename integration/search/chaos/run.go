@@ -67,6 +67,7 @@ func (r *result) worthKeeping() bool {
 			return true
 		}
 	}
+
 	return len(r.Missed) > 0
 }
 
@@ -117,8 +118,17 @@ func (r *run) perform(ctx context.Context, script func(context.Context) error) (
 	if err := r.tune(); err != nil {
 		return nil, err
 	}
+
 	r.history = newHistory()
-	r.result = result{Seed: r.seed, Spans: map[int]int{}, Shapes: map[shape]int{}, Faults: map[kind]int{}, Outcomes: map[outcome]int{}, Takeover: map[string][]time.Duration{}}
+	r.result = result{
+		Seed:     r.seed,
+		Spans:    map[int]int{},
+		Shapes:   map[shape]int{},
+		Faults:   map[kind]int{},
+		Outcomes: map[outcome]int{},
+		Takeover: map[string][]time.Duration{},
+	}
+
 	// The clock on the wall orders what processes note; the other one tells whether it was set meanwhile.
 	first := bothClocks()
 	watch := watchStalls()
@@ -126,27 +136,33 @@ func (r *run) perform(ctx context.Context, script func(context.Context) error) (
 	if err == nil {
 		err = script(ctx)
 	}
+
 	r.still = watch.end()
 	if err == nil {
 		err = r.check(ctx)
 	}
+
 	for _, failed := range r.close() {
 		r.violate(found(checkSilosStand, "%v", failed))
 	}
+
 	if err != nil {
 		for _, v := range r.result.Violations {
 			err = fmt.Errorf("%w; before that: %s: %s", err, v.Check, v.Detail)
 		}
 		return nil, err
 	}
+
 	last := bothClocks()
 	if off := (last.Round(0).Sub(first.Round(0)) - last.Sub(first)).Abs(); off > 5*time.Millisecond {
 		r.violate(found(checkClockIsSound, "it moved by %v against the monotonic one: the run proves nothing, run it again", off))
 	}
+
 	blame(r.result.Violations, r.began.UnixNano(), r.spans)
 	for _, v := range r.result.Violations[:min(shownViolations, len(r.result.Violations))] {
 		r.say("%s: VIOLATION: %s: %s", r.name, v.Check, v.Detail)
 	}
+
 	return &r.result, r.writeResult()
 }
 
@@ -156,16 +172,19 @@ func (r *run) check(ctx context.Context) error {
 	if unread != nil {
 		r.violate(found(checkSerial, "what is there cannot be read after everything was mended: %v", unread))
 	}
+
 	r.ops = r.history.close()
 	r.count(r.ops)
 	if err := writeHistory(filepath.Join(r.dir, "history.jsonl"), r.ops); err != nil {
 		return err
 	}
+
 	r.say("%s: check %d operations", r.name, len(r.ops))
 	turns, err := r.turns()
 	if err != nil {
 		return err
 	}
+
 	rest := &finalState{}
 	if err := rest.read(ctx, r.load); err != nil {
 		r.violate(found(checkConvergence, "what is there cannot be read after everything was mended: %v", err))
@@ -175,6 +194,7 @@ func (r *run) check(ctx context.Context) error {
 		}
 		r.violate(rest.check(r.ops, r.running())...)
 	}
+
 	r.violate(answered(r.ops, r.still)...)
 	r.violate(linear(r.ops)...)
 	r.violate(serial(r.ops)...)
@@ -182,6 +202,7 @@ func (r *run) check(ctx context.Context) error {
 	r.violate(commits(turns)...)
 	r.violate(relays(turns)...)
 	r.violate(earlyTurns(r.ops)...)
+
 	return context.Cause(ctx)
 }
 
@@ -192,6 +213,7 @@ func (r *run) running() (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -207,15 +229,20 @@ func (r *run) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.fabric, err = newFabric(r.seed, append(slices.Clone(ports), make([][]int, r.places)...)); err != nil {
+
+	r.fabric, err = newFabric(r.seed, append(slices.Clone(ports), make([][]int, r.places)...))
+	if err != nil {
 		return err
 	}
+
 	for i := range ports {
 		r.addrs = append(r.addrs, net.JoinHostPort(nameOf(i+1), strconv.Itoa(ports[i][0])))
 	}
+
 	data := r.dir
 	if r.power {
-		if r.disk, err = baddisk.Mount(r.dir, r.paced); errors.Is(err, baddisk.ErrNoImage) {
+		r.disk, err = baddisk.Mount(r.dir, r.paced)
+		if errors.Is(err, baddisk.ErrNoImage) {
 			r.say("%s: without power cuts: %v", r.name, err)
 			r.result.NoPower = err.Error()
 		} else if err != nil {
@@ -224,6 +251,7 @@ func (r *run) start(ctx context.Context) error {
 			data = r.disk.Dir
 		}
 	}
+
 	for i := range ports {
 		n := i + 1
 		s := &member{number: n, log: filepath.Join(r.dir, fmt.Sprintf("silo-%d.log", n)), dir: filepath.Join(data, fmt.Sprintf("silo-%d", n))}
@@ -231,6 +259,7 @@ func (r *run) start(ctx context.Context) error {
 			"--silo", strconv.Itoa(n), "--listen", net.JoinHostPort(direct.String(), strconv.Itoa(ports[i][0])),
 			"--advertise", r.addrs[i], "--join", r.join(), "--dir", s.dir, "--mutate", r.mutate, "--ledgers", strconv.Itoa(r.ledgers),
 		}
+
 		if tunings := r.siloTunings(); tunings != "" {
 			s.args = append(s.args, "--tunings", tunings)
 		}
@@ -246,24 +275,32 @@ func (r *run) start(ctx context.Context) error {
 		if r.zones != nil {
 			s.args = append(s.args, "--zone", r.zones[i])
 		}
+
 		r.silos = append(r.silos, s)
 	}
+
 	r.say("%s: start %d silos", r.name, r.size())
 	errs := make([]error, silos)
 	each(silos, func(i int) { errs[i] = r.silos[i].start(ctx) })
+
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+
 	for _, s := range r.silos[silos:r.size()] {
 		if err := s.start(ctx); err != nil {
 			return err
 		}
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
-	if r.load, err = connect(bounded, r.join(), r.history); err != nil {
+
+	r.load, err = connect(bounded, r.join(), r.history)
+	if err != nil {
 		return err
 	}
+
 	r.load.walks.ledgers = r.ledgers
 	return r.load.open(bounded, r.size())
 }
@@ -283,6 +320,7 @@ func freePorts(n int) (ports [][]int, err error) {
 		}
 		ports = append(ports, []int{port, port + 1})
 	}
+
 	return ports, nil
 }
 
@@ -291,29 +329,35 @@ func (r *run) close() (errs []error) {
 	for _, o := range r.childClients {
 		_ = o.proc.Stop() // a client holds nothing
 	}
+
 	if r.load != nil {
 		r.load.close()
 	}
+
 	// All at once: those that are left have no majority to wait for.
 	var mu sync.Mutex
 	each(len(r.silos), func(i int) {
 		if r.silos[i].current() == nil {
 			return
 		}
+
 		if err := r.silos[i].stop(); err != nil && !r.silos[i].excused() {
 			mu.Lock()
 			errs = append(errs, err)
 			mu.Unlock()
 		}
 	})
+
 	if r.fabric != nil {
 		_ = r.fabric.close() // nobody listens any more
 	}
+
 	if r.disk != nil {
 		if err := r.disk.Close(); err != nil {
 			r.say("%s: %v", r.name, err)
 		}
 	}
+
 	return errs
 }
 
@@ -324,9 +368,11 @@ func (r *run) underLoad(ctx context.Context, f func(context.Context) error) erro
 	err := f(ctx)
 	r.load.end()
 	r.faulting.Wait()
+
 	if err != nil {
 		return err
 	}
+
 	for _, s := range r.silos[:r.size()] {
 		if err := s.alive(); err != nil && !s.excused() {
 			r.violate(found(checkSilosStand, "%v", err))
@@ -335,6 +381,7 @@ func (r *run) underLoad(ctx context.Context, f func(context.Context) error) erro
 			r.revive(ctx, s)
 		}
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -374,20 +421,25 @@ const settledWithin = 30 * time.Second
 func (r *run) settled(ctx context.Context, n int) (map[int]int64, error) {
 	bounded, cancel := context.WithTimeout(ctx, settledWithin)
 	defer cancel()
+
 	for at := r.locate(bounded, n); ; {
 		hold(bounded, time.Second)
 		before := at
-		if at = r.locate(bounded, n); bounded.Err() != nil {
+		at = r.locate(bounded, n)
+		if bounded.Err() != nil {
 			at = before // it was cut short
 		}
+
 		had := map[int64]int{}
 		for _, silo := range at {
 			had[silo]++
 		}
+
 		even := maps.Equal(at, before) && len(at) == n
 		for _, s := range r.silos {
 			even = even && (s.current() == nil || 5*had[int64(s.number)]*r.running() >= 3*n)
 		}
+
 		if even {
 			return at, nil
 		}
@@ -418,14 +470,17 @@ func (r *run) ledgerLeader(ctx context.Context) (int, error) {
 func (r *run) leaderOf(ctx context.Context, of func(*cluster.Report) string) (int, error) {
 	bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	for bounded.Err() == nil {
 		if report, err := r.load.clients[0].Inspect(bounded, cluster.Inspection{}); err == nil {
 			if i := slices.Index(r.addrs, of(report)); i >= 0 {
 				return i + 1, nil
 			}
 		}
+
 		hold(bounded, 50*time.Millisecond)
 	}
+
 	return 0, errors.New("no silo says that it leads the log")
 }
 
@@ -435,28 +490,35 @@ func (r *run) count(ops []*operation) {
 	for _, s := range r.silos {
 		res.InLane += int(s.inLane.Load())
 	}
+
 	for _, s := range r.still {
 		res.Stalled += time.Duration(s.to - s.from)
 	}
+
 	for _, o := range ops {
 		res.Slowest = max(res.Slowest, time.Duration(o.Return-o.Invoke))
 		if !o.ofLoad() {
 			continue
 		}
+
 		res.Operations++
 		res.Outcomes[o.Outcome]++
 		if o.Shape != "" && (o.Outcome == done || o.Outcome == declined) {
 			res.Shapes[o.Shape]++
 		}
+
 		if o.Outcome == done {
 			res.Checked++
 			if o.Kind == raise {
 				res.Raised++
 			}
+
 			if len(o.Steps) > 0 {
-				if res.Walked++; o.Return <= r.began.Add(r.duration).UnixNano() {
+				res.Walked++
+				if o.Return <= r.began.Add(r.duration).UnixNano() {
 					res.InTime++
 				}
+
 				at := time.Duration(o.Return - r.began.UnixNano())
 				if slices.ContainsFunc(r.spans, func(s span) bool { return s.begin <= at && at <= s.end }) {
 					res.AmidFaults++
@@ -480,6 +542,7 @@ func (r *run) turns() (all []register.Turn, err error) {
 			all = append(all, turns...)
 		}
 	}
+
 	return all, nil
 }
 

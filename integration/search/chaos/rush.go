@@ -46,10 +46,12 @@ func (c *caller) rush() {
 func (w *walks) drawRush(r *rand.Rand) *operation {
 	s := shapes[r.IntN(len(shapes))]
 	o := &operation{Kind: walk, Own: r.IntN(2) == 0, Shape: s.name}
-	hot, within := w.key(hottest, 0), r.IntN(2) == 0
+	hot := w.key(hottest, 0)
+	within := r.IntN(2) == 0
 	others := coldPlaces(r)
 	for _, call := range s.calls[r.IntN(len(s.calls))] {
-		step, at := lists.Step{Key: hot}, hottest
+		step := lists.Step{Key: hot}
+		at := hottest
 		switch call {
 		case '!':
 			o.Steps[len(o.Steps)-1].Decline = true
@@ -60,26 +62,31 @@ func (w *walks) drawRush(r *rand.Rand) *operation {
 			others = slices.DeleteFunc(others, func(other int) bool { return other == at })
 			step.Key = w.key(at, 0)
 		}
+
 		if call == 'w' || call == 'W' {
 			w.appended[at].Add(1)
 			step.Append = 1
 		}
+
 		o.Steps = append(o.Steps, step)
 	}
+
 	o.Key = string(o.Steps[0].Key)
 	return o
 }
 
 // coldPlaces are some that follow each other: enough to have lists in most ledgers.
 func coldPlaces(r *rand.Rand) []int {
-	places, first := make([]int, 2*walked), r.IntN(cold)
+	places := make([]int, 2*walked)
+	first := r.IntN(cold)
 	for i := range places {
 		places[i] = firstCold + (first+i)%cold
 	}
+
 	return places
 }
 
-// declines says whether the transaction is told to fail.
+// declines reports whether the transaction is told to fail.
 func (o *operation) declines() bool {
 	return slices.ContainsFunc(o.Steps, func(s lists.Step) bool { return s.Decline })
 }

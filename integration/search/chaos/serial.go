@@ -20,31 +20,45 @@ func transactions(ops []*operation) (all []listappend.Txn) {
 		if len(o.Steps) == 0 {
 			continue
 		}
+
 		t := listappend.Txn{ID: int64(o.ID), Process: o.Client, Invoke: o.Invoke, Return: o.Return, Outcome: listappend.Unknown}
 		if o.Client < 0 {
 			t.Process = -int(o.ID) // nobody waits for one to begin another
 		}
+
 		steps := o.Steps
 		switch has, mayHave := o.effect(); {
 		case o.declines():
 			t.Outcome = listappend.Aborted
 			if o.Outcome == declined { // its reads must be consistent, so they count as a committed transaction
-				all = append(all, listappend.Txn{ID: t.ID, Process: t.Process, Invoke: t.Invoke, Return: t.Return, Outcome: listappend.Committed, Steps: firstReads(o.Did)})
+				all = append(all, listappend.Txn{
+					ID:      t.ID,
+					Process: t.Process,
+					Invoke:  t.Invoke,
+					Return:  t.Return,
+					Outcome: listappend.Committed,
+					Steps:   firstReads(o.Did),
+				})
 			}
 		case o.Outcome == done:
-			t.Outcome, steps = listappend.Committed, o.Did
+			t.Outcome = listappend.Committed
+			steps = o.Did
 		case has: // an inquiry found it committed; its reads are unknown
-			t.Outcome, t.Return = listappend.Committed, o.SettledAt
+			t.Outcome = listappend.Committed
+			t.Return = o.SettledAt
 		case !mayHave:
 			t.Outcome = listappend.Aborted
 		}
+
 		for _, s := range steps {
 			if s.Append != 0 || o.Outcome == done {
 				t.Steps = append(t.Steps, listappend.Step{Key: string(s.Key), Append: s.Append, Read: s.Read})
 			}
 		}
+
 		all = append(all, t)
 	}
+
 	return all
 }
 
@@ -55,6 +69,7 @@ func firstReads(did []lists.Step) (reads []listappend.Step) {
 			reads = append(reads, listappend.Step{Key: string(s.Key), Read: s.Read})
 		}
 	}
+
 	return reads
 }
 
@@ -64,20 +79,25 @@ func serial(ops []*operation) (bad []violation) {
 	for _, o := range ops {
 		byID[int64(o.ID)] = o
 	}
+
 	all, err := listappend.Check(transactions(ops))
 	if err != nil {
 		return []violation{found(checkSerial, "the history cannot be checked: %v", err)}
 	}
+
 	for i, a := range all {
 		if i == mostAnomalies {
 			return append(bad, found(checkSerial, "and %d more", len(all)-i))
 		}
+
 		var at int64
 		for _, id := range a.Txns {
 			at = max(at, byID[id].Invoke)
 		}
+
 		bad = append(bad, foundAt(at, checkSerial, "%v", a))
 	}
+
 	return bad
 }
 
@@ -90,12 +110,14 @@ func (r *finalState) checkMarks(ops []*operation) (bad []violation) {
 		if o.Kind == mark {
 			byElement[o.Steps[1].Append] = o
 		}
+
 		for _, s := range o.Did {
 			if o.Outcome == done && len(s.Read) > len(order[string(s.Key)]) {
 				order[string(s.Key)] = s.Read
 			}
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(r.marked)) {
 		want := map[int64]*operation{} // which was the last to change it
 		for _, element := range order[key] {
@@ -103,6 +125,7 @@ func (r *finalState) checkMarks(ops []*operation) (bad []violation) {
 				want[o.Item] = o
 			}
 		}
+
 		for item := range int64(marks + 1) {
 			last, is := want[item], slices.Contains(r.marked[key], item)
 			switch {
@@ -111,11 +134,15 @@ func (r *finalState) checkMarks(ops []*operation) (bad []violation) {
 			case last != nil && is != (last.Amount > 0):
 				did, now := "added", "is not there"
 				if is {
-					did, now = "removed", "is there"
+					did = "removed"
+					now = "is there"
 				}
-				bad = append(bad, foundAt(last.Return, checkMarked, "%s: the last of the blocks that changed %d %s it (operation %d), and it %s", key, item, did, last.ID, now))
+
+				bad = append(bad, foundAt(last.Return, checkMarked,
+					"%s: the last of the blocks that changed %d %s it (operation %d), and it %s", key, item, did, last.ID, now))
 			}
 		}
 	}
+
 	return bad
 }

@@ -61,17 +61,20 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	follow := flags.Bool("follow", false, "let placement follow transactions")
 	placed := flags.Bool("placed", false, "keep lists, accounts and tallies with their ledgers")
 	flags.Func("tunings", "a choice for tuning.Set", tuning.Set)
+
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if err := switchOff(*fault); err != nil {
 		return err
 	}
+
 	net.DefaultResolver = resolver(*number)
 	journal, err := register.Create(*file, int64(*number), register.Now())
 	if err != nil {
 		return err
 	}
+
 	stop := &stopper{stdout: stdout}
 	journal.Middle = stop.inTurn
 
@@ -80,9 +83,11 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var serving atomic.Pointer[silo.Silo]
 	go func() { // ends with stdin, hence with the process at the latest
 		defer cancel()
+
 		for in := bufio.NewScanner(stdin); in.Scan(); {
 			if kind, ok := strings.CutPrefix(in.Text(), tellStop); ok {
 				stop.arm(register.Kind(kind))
@@ -90,6 +95,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 			if zone, ok := strings.CutPrefix(in.Text(), tellZone); ok && serving.Load() != nil {
 				fmt.Fprintln(stdout, answerZone(serving.Load(), zone))
 			}
+
 			if what, ok := strings.CutPrefix(in.Text(), tellStall); ok {
 				var h hang
 				_, _ = fmt.Sscan(what, &h.Ops, &h.Below) // the store may be left out
@@ -97,8 +103,10 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 			}
 		}
 	}()
+
 	starting, started := context.WithTimeout(ctx, startWithin)
 	defer started()
+
 	s, err := silo.Start(starting, silo.Config{ // without incoming interceptors: with one, no turn ends early
 		Grains: hosted(journal, *placed), Listen: *listen, Advertise: *advertise, Join: *join, DataDir: *dir, Ledgers: *ledgers, Zone: *zone,
 		BalanceEvery: *balance, FixedPlacement: !*follow, Logger: slog.New(slog.NewTextHandler(stderr, nil)),
@@ -106,22 +114,28 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	if err != nil {
 		return err
 	}
+
 	serving.Store(s)
 	fmt.Fprintln(stdout, saysServing)
 	if *placed {
 		go reportSerial(ctx, s.Handler(), stdout)
 	}
+
 	select {
 	case <-ctx.Done():
 	case err = <-s.Failed():
 	}
+
 	bounded, stopped := context.WithTimeout(context.WithoutCancel(ctx), turnsWithin)
 	defer stopped()
+
 	// The stacks show what a late stop waits for. After the deadline they would be gone.
 	defer time.AfterFunc(turnsWithin-time.Second, func() { _ = pprof.Lookup("goroutine").WriteTo(stderr, 1) }).Stop()
+
 	if stopErr := s.Stop(bounded); err == nil {
 		err = stopErr
 	}
+
 	return err
 }
 
@@ -134,6 +148,7 @@ func hosted(j *register.Journal, placed bool) []grains.Kind {
 			g.WithLedger = placed
 		}
 	}
+
 	return append(register.Grains(j), kinds...)
 }
 
@@ -161,9 +176,11 @@ func (s *stopper) inTurn(kind register.Kind) {
 	if o == nil || o.kind != kind || register.Now() > o.until || !s.order.CompareAndSwap(o, nil) {
 		return
 	}
+
 	fmt.Fprintln(s.stdout, saysStopping)
 	if err := stopSelf(); err != nil {
 		panic(fmt.Errorf("this process cannot stop itself: %w", err))
 	}
+
 	time.Sleep(time.Millisecond) // the other threads are stopped by now; this one too, before it goes on
 }

@@ -35,6 +35,7 @@ func watchStalls() *stalls {
 
 func (s *stalls) watch() {
 	defer close(s.done)
+
 	for {
 		due := register.Now() + int64(stallEvery)
 		select {
@@ -42,6 +43,7 @@ func (s *stalls) watch() {
 			return
 		case <-time.After(stallEvery):
 		}
+
 		if now := register.Now(); now-due > int64(stallLeast) {
 			s.mu.Lock()
 			s.all = append(s.all, stall{due, now})

@@ -29,6 +29,7 @@ func losingPower(ctx context.Context, e *experiment) error {
 		o.rounds = 1
 	}
 	defer func() { o.sum(e.report) }()
+
 	return o.run(ctx, e, &run{power: true}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
 			return r.underLoad(ctx, func(ctx context.Context) error {
@@ -41,12 +42,15 @@ func losingPower(ctx context.Context, e *experiment) error {
 					} else if err != nil {
 						return err
 					}
+
 					if _, err := r.settled(ctx, spreadOver); err != nil {
 						return err
 					}
+
 					o.took = max(o.took, time.Since(begin))
 					o.made++
 				}
+
 				return nil
 			})
 		}
@@ -59,6 +63,7 @@ func (o *outages) sum(r *report.Report) {
 		r.Figure("power cut: of all silos at once, skipped: "+o.none.Error(), 0)
 		return
 	}
+
 	r.AtLeast("power cut: of all silos at once", float64(o.made), float64(o.rounds))
 	r.Figure("power cut: every grain answers again after, s", o.took.Seconds())
 }
@@ -76,6 +81,7 @@ func damaging(ctx context.Context, e *experiment) error {
 		d.rounds = 1
 	}
 	defer func() { d.sum(e.report) }()
+
 	return d.run(ctx, e, &run{}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
 			random := rand.New(rand.NewPCG(e.seed, 0x666c6970))
@@ -88,6 +94,7 @@ func damaging(ctx context.Context, e *experiment) error {
 						return err
 					}
 				}
+
 				return nil
 			})
 		}
@@ -100,6 +107,7 @@ func (d *damages) sum(r *report.Report) {
 	if d.result != nil {
 		flips = d.result.Flips
 	}
+
 	r.AtLeast("flipped byte: in the files of a silo that was down", float64(len(flips)), float64(d.rounds))
 	r.Figure("flipped byte: silos that refused to serve and were replaced", float64(refusals(flips)))
 	s := &report.Section{Title: "one byte is changed in the files of a silo that is down", Columns: report.Row{"silo", "file", "byte", "what became of it"}}
@@ -109,8 +117,10 @@ func (d *damages) sum(r *report.Report) {
 			became = "refused"
 			s.Notes = append(s.Notes, f.String())
 		}
+
 		s.Rows = append(s.Rows, report.Row{f.Silo, f.File, f.At, became})
 	}
+
 	r.Sections = append(r.Sections, s)
 }
 
@@ -120,5 +130,6 @@ func refusals(flips []*flip) (n int) {
 			n++
 		}
 	}
+
 	return n
 }

@@ -54,6 +54,7 @@ func (s *strayEngine) Call(ctx context.Context, to wire.ID, inv wire.Invocation)
 		}
 		return refuse(wire.ErrUnknown, err.Error())
 	}
+
 	reply, err := link.DecodeCallReply(b)
 	switch {
 	case err != nil:
@@ -65,5 +66,6 @@ func (s *strayEngine) Call(ctx context.Context, to wire.ID, inv wire.Invocation)
 	case reply.Status == link.StatusUnknown:
 		return refuse(wire.ErrUnknown, reply.Detail)
 	}
+
 	return refuse(wire.ErrNotExecuted, reply.Detail)
 }

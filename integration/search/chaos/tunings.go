@@ -26,6 +26,7 @@ func (r *run) tune() error {
 	if r.tunings == "" {
 		return nil
 	}
+
 	err := tuning.Set(r.tunings)
 	r.say("%s: tunings %s: %+v", r.name, r.tunings, *tuning.Get())
 	return err
@@ -35,7 +36,8 @@ func (r *run) tune() error {
 func onlyCheckers(r *report.Report) {
 	for i, b := range r.Bars {
 		if !strings.Contains(b.Bar, "violations") {
-			r.Bars[i].Required, r.Bars[i].OK = report.None, true
+			r.Bars[i].Required = report.None
+			r.Bars[i].OK = true
 		}
 	}
 }

@@ -23,6 +23,7 @@ func TestHistoriesWithOtherTunings(t *testing.T) {
 	faults.Need(t)
 	given := os.Getenv(tuning.Variable)
 	defer func() { require.NoError(t, tuning.Set(given)) }()
+
 	for _, ledgers := range []int{0, 3} {
 		for _, choice := range []string{"off", cmp.Or(given, choiceOf("random", rand.Uint64N(1e6)))} {
 			t.Run(fmt.Sprintf("%s, %d ledgers", choice, ledgers), func(t *testing.T) {
@@ -39,12 +40,14 @@ func checkInMemory(t *testing.T, ledgers int) {
 	for i := range silos * silos {
 		c.Delay(i/silos, i%silos, time.Millisecond) // so that blocks overlap
 	}
+
 	l := &load{history: newHistory(), stop: make(chan struct{}), clients: slices.Repeat([]*cluster.Client{c.Client}, clients)}
 	l.walks.ledgers = ledgers
 	seed := rand.Uint64()
 	t.Log("seed of the load:", seed)
 	l.addCallers(seed, walkersPerClient, (*caller).walk)
 	l.addCallers(seed, rushers, (*caller).rush)
+
 	for _, then := range []func(int){c.Kill, c.Restart, func(int) { l.end() }} {
 		for began, want := time.Now(), l.walks.committed.Load()+leastTuned/2; l.walks.committed.Load() < want; time.Sleep(time.Millisecond) {
 			if time.Since(began) > 2*time.Minute {
@@ -52,11 +55,14 @@ func checkInMemory(t *testing.T, ledgers int) {
 				break
 			}
 		}
+
 		then(int(seed % silos))
 	}
+
 	c.Settle()
 	require.NoError(t, l.readLists(t.Context()))
-	ops, rest := l.history.close(), &finalState{}
+	ops := l.history.close()
+	rest := &finalState{}
 	require.NoError(t, rest.read(t.Context(), l))
 	require.Empty(t, slices.Concat(answered(ops, nil), serial(ops), rest.checkMarks(ops)))
 	require.Empty(t, apart(rest.replicas))

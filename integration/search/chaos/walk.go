@@ -74,10 +74,12 @@ func (w *walks) keys(from, to int) (all []lists.Key) {
 		if i >= hottest && w.appended[i].Load() == 0 { // only some loads use these
 			continue
 		}
+
 		for n := range w.appended[i].Load()/fullAt(i) + 1 {
 			all = append(all, listKey(i, n))
 		}
 	}
+
 	return all
 }
 
@@ -97,12 +99,15 @@ func (w *walks) draw(r *rand.Rand) *operation {
 	if w.ledgers > 0 && r.IntN(2) == 0 {
 		return w.drawAcross(r, r.Perm(walked), 1+r.IntN(mostLedgers))
 	}
+
 	places := make([]int, 1+r.IntN(mostLists))
 	for i := range places {
-		if places[i] = r.IntN(walked); r.IntN(2) == 0 {
+		places[i] = r.IntN(walked)
+		if r.IntN(2) == 0 {
 			places[i] = r.IntN(hot)
 		}
 	}
+
 	o := &operation{Kind: walk, Own: r.IntN(2) == 0, Steps: make([]lists.Step, 1+r.IntN(mostSteps))}
 	for i := range o.Steps {
 		at := places[r.IntN(len(places))]
@@ -112,6 +117,7 @@ func (w *walks) draw(r *rand.Rand) *operation {
 			o.Steps[i] = lists.Step{Key: w.key(at, 1), Append: 1} // which becomes a number of its own
 		}
 	}
+
 	o.Key = string(o.Steps[0].Key)
 	return o
 }
@@ -123,9 +129,11 @@ func (c *caller) mark() {
 		Kind: mark, Own: true, Key: string(key), Item: 1 + c.random.Int64N(marks), Amount: 1,
 		Steps: []lists.Step{{Key: key}, {Key: key, Append: 1}},
 	}
+
 	if c.random.IntN(2) == 0 {
 		o.Amount = -1
 	}
+
 	c.do(o)
 }
 
@@ -146,19 +154,24 @@ func step(ctx context.Context, c *cluster.Client, o *operation) (did []lists.Ste
 	if !o.Own {
 		return lists.GetList(c, o.Steps[0].Key).Walk(ctx, o.Steps)
 	}
+
 	for _, s := range o.Steps {
 		if s.Append != 0 {
 			err = lists.GetList(c, s.Key).Append(ctx, s.Append)
 		} else {
 			s.Read, err = lists.GetList(c, s.Key).Read(ctx)
 		}
+
 		if err != nil {
 			return nil, err
 		}
-		if did = append(did, s); s.Decline {
+
+		did = append(did, s)
+		if s.Decline {
 			return did, lists.ErrDeclined
 		}
 	}
+
 	if o.Kind == mark {
 		set := lists.Marked.At(c, lists.Key(o.Key))
 		if o.Amount > 0 {
@@ -166,6 +179,7 @@ func step(ctx context.Context, c *cluster.Client, o *operation) (did []lists.Ste
 		}
 		return did, set.Remove(ctx, o.Item)
 	}
+
 	return did, nil
 }
 
@@ -176,19 +190,23 @@ func transact(ctx context.Context, c *cluster.Client, o *operation) error {
 		o.Did = did
 		return err
 	}
+
 	var did []lists.Step // of the last attempt
 	steps := func(ctx context.Context) (_ []lists.Step, err error) {
 		did, err = step(ctx, c, o)
 		return nil, err
 	}
+
 	block := txn.AtomicValue[[]lists.Step]
 	if !slices.ContainsFunc(o.Steps, func(s lists.Step) bool { return s.Append != 0 }) && o.ID%4 != 0 {
 		block = txn.ReadAtomic
 	}
+
 	_, err := block(ctx, c, steps)
 	if err == nil || errors.Is(err, lists.ErrDeclined) {
 		o.Did = did
 	}
+
 	return err
 }
 
@@ -196,6 +214,7 @@ func transact(ctx context.Context, c *cluster.Client, o *operation) error {
 func (l *load) readLists(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
+
 	var failed atomic.Value
 	keys := l.walks.keys(0, allPlaces)
 	var next atomic.Int64
@@ -207,6 +226,7 @@ func (l *load) readLists(ctx context.Context) error {
 				if err == nil {
 					break
 				}
+
 				if ctx.Err() != nil {
 					failed.Store(fmt.Errorf("list %s: %w", keys[i], err))
 					return
@@ -214,6 +234,7 @@ func (l *load) readLists(ctx context.Context) error {
 			}
 		}
 	})
+
 	err, _ := failed.Load().(error)
 	return err
 }

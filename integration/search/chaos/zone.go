@@ -43,17 +43,21 @@ func (r *run) loseZone(ctx context.Context, f fault) error {
 			lost = append(lost, s)
 		}
 	}
+
 	r.awaitSpread(ctx, f.Zone)
 	at := r.locate(ctx, bystanders)
-	errs, took := make([]error, len(lost)), make([]time.Duration, len(lost))
+	errs := make([]error, len(lost))
+	took := make([]time.Duration, len(lost))
 	began := time.Now()
 	each(len(lost), func(i int) { errs[i] = lost[i].kill() })
 	each(len(lost), func(i int) { _, took[i] = r.load.recovery(at, lost[i].number, began, diskTimeout+recoveryWithin) })
 	r.say("%s: calls succeed %v after zone %s was lost", r.name, slices.Max(took).Round(time.Millisecond), f.Zone)
 	hold(ctx, f.For-time.Since(began))
 	each(len(lost), func(i int) { r.revive(ctx, lost[i]) })
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.result.AfterZone = append(r.result.AfterZone, slices.Max(took))
 	return errors.Join(errs...)
 }
@@ -62,6 +66,7 @@ func (r *run) loseZone(ctx context.Context, f fault) error {
 func (r *run) awaitSpread(ctx context.Context, zone string) {
 	bounded, cancel := context.WithTimeout(ctx, spreadWithin)
 	defer cancel()
+
 	for ; bounded.Err() == nil; hold(bounded, 200*time.Millisecond) {
 		report, err := r.load.clients[0].Inspect(bounded, cluster.Inspection{})
 		stops := func(s *member) bool { return s.needsZone(bounded, zone) }
@@ -69,6 +74,7 @@ func (r *run) awaitSpread(ctx context.Context, zone string) {
 			return
 		}
 	}
+
 	if ctx.Err() == nil {
 		r.violate(found(checkSilosStand, "the loss of zone %s would still stop something, %v after all silos are back", zone, spreadWithin))
 	}
@@ -83,6 +89,7 @@ func (s *member) needsZone(ctx context.Context, zone string) bool {
 	if err := p.Tell(tellZone + zone); err != nil {
 		return true
 	}
+
 	select {
 	case needs := <-p.needs:
 		return needs
@@ -98,6 +105,7 @@ func answerZone(s *silo.Silo, zone string) string {
 	if strings.Contains(page.Body.String(), fmt.Sprintf("\nmartinelli_zone_loss_stops{zone=%q} 0\n", zone)) {
 		return saysSpares
 	}
+
 	return saysNeeds
 }
 
@@ -111,14 +119,17 @@ func losingZones(ctx context.Context, e *experiment) error {
 		z.sum(e.report, "lost zone")
 		requireRecovery(e.report, "lost zone", afterZone, z.result)
 	}()
+
 	faults := []fault{
 		{Kind: killed, Silo: 3}, {Kind: lostZone, Zone: "a"},
 		{Kind: killed, Silo: 5}, {Kind: lostZone, Zone: "b"},
 		{Kind: killed, Silo: 1}, {Kind: lostZone, Zone: "c", For: replacedWithin},
 	}
+
 	if e.short {
 		faults = faults[:2]
 	}
+
 	later := len(sixSilos) - silos
 	return z.run(ctx, e, &run{zones: sixSilos, spare: later, joined: later, ledgers: 6}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
@@ -131,6 +142,7 @@ func losingZones(ctx context.Context, e *experiment) error {
 						return err
 					}
 				}
+
 				_, err := r.settled(ctx, bystanders) // replicas move back meanwhile
 				return err
 			})

@@ -31,7 +31,9 @@ func (a *account) receive(_ machine.NodeID, p packet) {
 		id := a.last
 		a.calls[id] = m
 		granted, signals := a.turnstile.Arrive(id, m.by, 0)
-		if a.signal(signals); granted {
+		a.signal(signals)
+
+		if granted {
 			a.lock(id)
 		}
 	case loaded:
@@ -48,7 +50,8 @@ func (a *account) receive(_ machine.NodeID, p packet) {
 
 func (a *account) lock(id commit.CallID) {
 	granted, signals := a.turnstile.Lock(id, a.calls[id].by)
-	if a.signal(signals); granted {
+	a.signal(signals)
+	if granted {
 		a.execute(id)
 	}
 }
@@ -68,22 +71,27 @@ func (a *account) signal(all []commit.Signal) {
 
 func (a *account) execute(id commit.CallID) {
 	version, known := a.versions.Current()
-	if a.locked = id; !known {
+	a.locked = id
+	if !known {
 		a.post(ledgerNode, packet{kind: "load"})
 		return
 	}
+
 	c, key := a.calls[id], stateOf(a.env.ID())
 	a.drafts[c.by.Attempt] = a.value + c.amount
+
 	a.post(coordinatorOf(c.by.Attempt, a.payers), packet{"reply", reply{c.by.Attempt, commit.Record{
 		Participant: commit.Participant{Grain: key.Grain, Activation: 1}, Revision: 1,
 		Reads:  []commit.Read{{Key: key, Version: version}},
 		Writes: []commit.Write{{Key: key, Value: strconv.AppendInt(nil, int64(a.value+c.amount), 10)}},
 	}}})
+
 	a.leave(id)
 }
 
 func (a *account) leave(id commit.CallID) {
-	if delete(a.calls, id); a.locked == id {
+	delete(a.calls, id)
+	if a.locked == id {
 		a.locked = 0
 	}
 	a.signal(a.turnstile.Leave(id))
@@ -94,15 +102,19 @@ func (a *account) release(n notice, finished bool) {
 	if draft, has := a.drafts[n.attempt]; has && (!finished || n.committed) && a.versions.Submitted(n.attempt) {
 		a.value = draft
 	}
-	if delete(a.drafts, n.attempt); finished {
+
+	delete(a.drafts, n.attempt)
+	if finished {
 		a.versions.Finished(n.attempt, n.committed, n.stale)
 	}
+
 	a.run.Reached(a.env.ID(), fmt.Sprint("the lock of ", n.attempt, " is free"))
 	for _, id := range slices.Sorted(maps.Keys(a.calls)) {
 		if id == a.locked && a.calls[id].by.Attempt == n.attempt {
 			a.leave(id)
 		}
 	}
+
 	a.signal(a.turnstile.Release(n.attempt))
 }
 
@@ -111,12 +123,15 @@ func (a *account) ask() {
 	if a.locked != 0 {
 		a.execute(a.locked)
 	}
+
 	if a.neverAsks {
 		return
 	}
+
 	for _, attempt := range a.turnstile.Wounded() {
 		a.tell("wound", attempt)
 	}
+
 	if holder, held := a.turnstile.Held(); held {
 		a.tell("ask", holder.Attempt)
 	}

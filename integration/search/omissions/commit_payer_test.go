@@ -31,6 +31,7 @@ func (p *payer) submit(kind string, c commit.Command, got func(commit.Result), l
 	request := p.request
 	p.waits = got
 	p.post(ledgerNode, packet{kind, entry{request, commit.EncodeEntry(c)}})
+
 	p.env.After(patience, func() {
 		if p.request == request && p.waits != nil {
 			p.waits = nil
@@ -52,10 +53,14 @@ func (p *payer) next() {
 		p.decide()
 		return
 	}
-	to, amount := p.way[p.called], p.amount*(2*p.called-1)
+
+	to := p.way[p.called]
+	amount := p.amount * (2*p.called - 1)
 	p.called++
-	attempt, called := p.block.Attempt(), p.called
+	attempt := p.block.Attempt()
+	called := p.called
 	p.post(to, packet{"call", call{p.block.Holder(), amount}})
+
 	p.env.After(3*patience, func() {
 		if p.runs(attempt) && p.called == called {
 			_ = p.block.Doom(errors.New("the fate of a call is unknown"))
@@ -73,6 +78,7 @@ func (p *payer) decide() {
 	d, err := p.block.Submit(nil, false)
 	must(err)
 	p.submit("decision", d, p.resolved, p.lost)
+
 	for _, to := range p.way {
 		p.post(to, packet{"submitted", notice{attempt: d.Attempt}})
 	}
@@ -93,10 +99,12 @@ func (p *payer) act(v commit.Verdict) {
 		p.submit("inquiry", v.Inquire, p.resolved, p.lost)
 		return
 	}
+
 	for _, to := range p.way[:p.called] {
 		stale := slices.ContainsFunc(v.Stale, func(r commit.Read) bool { return r.Key == stateOf(to) })
 		p.post(to, packet{"finished", notice{p.block.Attempt(), v.Committed, stale}})
 	}
+
 	switch v.Action {
 	case commit.Again:
 		p.env.After(time.Duration(1+p.env.Rand().IntN(20))*time.Millisecond, func() {

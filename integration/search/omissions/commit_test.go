@@ -86,6 +86,7 @@ func (b *bank) start(e *env, p post) func(from machine.NodeID, p packet) {
 	default:
 		return nil
 	}
+
 	return b.payers[len(b.payers)-1].receive
 }
 
@@ -97,6 +98,7 @@ func (b *bank) startLedger(e *env, p post) func(machine.NodeID, packet) {
 			p(from, packet{"loaded", loaded{version, b.balance(from)}})
 			return
 		}
+
 		m := in.body.(entry)
 		e.Append(bits(0), func() {
 			p(from, packet{"result", entry{m.request, b.ledger.Apply(b.ledger.Pos()+1, m.bytes)}})
@@ -120,11 +122,17 @@ func (b *bank) transfer() error {
 	for _, p := range b.payers {
 		p.register()
 	}
-	held := func(a *account) bool { _, is := a.turnstile.Held(); return is }
+
+	held := func(a *account) bool {
+		_, is := a.turnstile.Held()
+		return is
+	}
+
 	b.run.RunUntil(func() bool {
 		return !slices.ContainsFunc(b.payers, func(p *payer) bool { return p.told == "" }) && !slices.ContainsFunc(b.accounts, held)
 	}, 10*time.Second)
 	b.run.RunFor(patience) // for what is on its way
+
 	for _, p := range b.payers {
 		effects := 0
 		for _, d := range b.ledger.Outbox(0) {
@@ -132,6 +140,7 @@ func (b *bank) transfer() error {
 				effects++
 			}
 		}
+
 		if p.told == "aborted" && effects == 0 && b.timeoutAborts {
 			return nil // the planted fault was right by luck
 		}
@@ -139,12 +148,14 @@ func (b *bank) transfer() error {
 			return fmt.Errorf("the caller of %v was told %q, and its block took effect %d times", p.env.ID(), cmp.Or(p.told, "nothing"), effects)
 		}
 	}
+
 	if a, other := b.balance(accountA), b.balance(accountB); a != 3 || other != -3 {
 		return fmt.Errorf("the balances are %d and %d, not 3 and -3", a, other)
 	}
 	if slices.ContainsFunc(b.accounts, held) {
 		return errors.New("a lock is held for ever")
 	}
+
 	return nil
 }
 
@@ -152,9 +163,11 @@ func (b bank) scenario() omit.Scenario[packet] {
 	return omit.Scenario[packet]{Config: network, Play: func(r *run) error {
 		b := b
 		b.run = r
+
 		for id := ledgerNode; id <= payerBA; id++ {
 			r.AddNode(id, func(e *env) sim.Handler[packet] { return sim.HandlerFunc[packet](b.start(e, e.Send)) })
 		}
+
 		return b.transfer()
 	}}
 }

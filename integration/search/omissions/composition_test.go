@@ -30,12 +30,15 @@ func (c composition) scenario() omit.Scenario[packet] {
 }
 
 func (c composition) play(r *run) error {
-	b, copies, nodes := &bank{run: r}, replicas{}, map[machine.NodeID]*member{}
+	b := &bank{run: r}
+	copies := replicas{}
+	nodes := map[machine.NodeID]*member{}
 	b.onDelta = func(delta bits) { copies[ledgerNode].write(delta) }
 	b.onCommit = func(p *payer) {
 		nodes[p.env.ID()].step(overlay.Broadcast{Payload: fmt.Append(nil, "the commit of ", p.amount)}, "")
 	}
 	r.Lossy(false)
+
 	var packets []packet
 	for id := ledgerNode; id <= bystander; id++ {
 		r.AddNode(id, func(e *env) sim.Handler[packet] {
@@ -44,32 +47,41 @@ func (c composition) play(r *run) error {
 			m.overlay, err = overlay.New(overlay.Peer{ID: id}, e.Incarnation(), overlay.Config{Membership: c.membership, Active: 3}, e.Rand())
 			must(err)
 			m.replica, m.bank = startReplica(r, e, m.post, c.retry), b.start(e, m.post)
-			nodes[id], copies[id] = m, m.replica
-			if m.step(overlay.Tick{}, ""); id != ledgerNode {
+			nodes[id] = m
+			copies[id] = m.replica
+			m.step(overlay.Tick{}, "")
+
+			if id != ledgerNode {
 				m.step(overlay.Join{Contact: overlay.Peer{ID: ledgerNode}}, "")
 			}
+
 			return m
 		})
 	}
+
 	r.RunFor(2 * time.Second)
 
 	r.Lossy(true)
 	if c.dies {
 		r.Crash(bystander)
 	}
+
 	if err := b.transfer(); err != nil {
 		return err
 	}
 	if err := copies.converge(r, 1|4, false); err != nil {
 		return err
 	}
+
 	lacks := func(id machine.NodeID) bool { return r.Up(id) && len(nodes[id].delivered) < 2 }
 	r.RunUntil(func() bool { return !slices.ContainsFunc(r.Nodes(), lacks) }, 20*time.Second)
+
 	for _, id := range r.Nodes() {
 		if got := nodes[id].delivered; r.Up(id) && (len(got) != 2 || got[0] == got[1]) {
 			return fmt.Errorf("%v has delivered %q", id, got)
 		}
 	}
+
 	return nil
 }
 
@@ -104,6 +116,7 @@ func (m *member) step(in overlay.Input, carried string) {
 			if kind == overlay.KindDirect && carried != "" {
 				name = carried
 			}
+
 			m.env.Send(e.To.ID, packet{name, overlaytest.Packet(e.Packet)})
 		case overlay.Wake:
 			m.wake = e.At

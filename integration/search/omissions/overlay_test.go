@@ -39,6 +39,7 @@ func (b broadcast) play(r *omit.Run[overlaytest.Packet]) error {
 			must(n.Subscribe(b.group))
 		}
 	}
+
 	c.OnEvent = func(n *overlaytest.Node, e overlay.Event) {
 		switch e := e.(type) {
 		case overlay.Up:
@@ -50,6 +51,7 @@ func (b broadcast) play(r *omit.Run[overlaytest.Packet]) error {
 			r.Reached(n.ID(), string(e.Payload))
 		}
 	}
+
 	r.Lossy(b.joining)
 	c.Grow(b.nodes)
 	r.RunFor(3 * time.Second)
@@ -59,29 +61,35 @@ func (b broadcast) play(r *omit.Run[overlaytest.Packet]) error {
 	must(sender.Broadcast(b.group, []byte("first")))
 	r.RunFor(500 * time.Millisecond)
 	must(sender.Broadcast(b.group, []byte("second")))
+
 	if b.dies {
 		r.Crash(sender.ID())
 	}
+
 	r.RunUntil(func() bool {
 		return !slices.ContainsFunc(c.Nodes(), func(n *overlaytest.Node) bool {
 			return wants(n.ID()) && (got["first"][n.ID()] == 0 || got["second"][n.ID()] == 0)
 		})
 	}, 20*time.Second)
+
 	r.RunFor(time.Second) // for copies that are on their way
 
 	for _, payload := range []string{"first", "second"} {
 		if b.dies && len(got[payload]) == 1 {
 			continue // it has died with its sender
 		}
+
 		for _, n := range c.Nodes() {
 			if times := got[payload][n.ID()]; wants(n.ID()) && times != 1 || !wants(n.ID()) && times != 0 {
 				return fmt.Errorf("%v has delivered the %s broadcast %d times", n.ID(), payload, times)
 			}
 		}
 	}
+
 	if !r.RunUntil(c.Connected, 20*time.Second) {
 		return errors.New("the overlay stays in parts")
 	}
+
 	return nil
 }
 
@@ -93,15 +101,27 @@ func TestOverlay(t *testing.T) {
 		survives(t, m.String()+"-joining", depths{1, 3, 1}, broadcast{config: config, nodes: 5, joining: true}.scenario())
 		survives(t, m.String()+"-sender-dies", depths{1, 4, 2}, broadcast{config: config, nodes: 5, dies: true}.scenario())
 	}
+
 	survives(t, "group", depths{1, 3, 1}, broadcast{config: overlay.Config{Active: 3}, nodes: 5, joining: true, group: 7}.scenario())
 }
 
 func TestOverlayWithPlantedFaults(t *testing.T) {
 	t.Parallel()
+
 	mute := func(_ overlay.Direction, _ machine.NodeID, m overlay.Message) overlay.Fault {
 		return overlay.Fault{Drop: m.Kind == overlay.KindAnnounce}
 	}
+
 	// Without announcements, only the hints of the first broadcast tell a node that it lacks something.
-	breaks(t, "no announcements in a star", broadcast{config: overlay.Config{Membership: overlay.ClientServer}, nodes: 5, hook: mute}.scenario(), "0 times", "hint")
-	breaks(t, "no announcements with two ways", broadcast{config: overlay.Config{Membership: overlay.Static}, nodes: 5, hook: mute}.scenario(), "0 times", "hint", "hint")
+	breaks(t, "no announcements in a star", broadcast{
+		config: overlay.Config{Membership: overlay.ClientServer},
+		nodes:  5,
+		hook:   mute,
+	}.scenario(), "0 times", "hint")
+
+	breaks(t, "no announcements with two ways", broadcast{
+		config: overlay.Config{Membership: overlay.Static},
+		nodes:  5,
+		hook:   mute,
+	}.scenario(), "0 times", "hint", "hint")
 }

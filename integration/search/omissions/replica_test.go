@@ -70,12 +70,15 @@ func startReplica(r *run, e *env, p post, retry time.Duration) *replicaHost {
 		Open:  func(wire.ID) (replica.Object, error) { return &h.state, nil },
 		Empty: func(wire.ID) replica.Object { return new(bits) },
 	})
+
 	for _, record := range e.Disk().Records() {
 		h.state |= record.(bits)
 	}
+
 	h.durable = h.state
 	h.machine.Add(variable, &h.state)
 	e.Every(100*time.Millisecond, func() { h.step(replica.Tick{}) })
+
 	return h
 }
 
@@ -87,6 +90,7 @@ func (h *replicaHost) log(novelty []byte, then replica.Input) {
 				h.run.Reached(h.env.ID(), fmt.Sprint("element ", i, " on disk ", h.env.DiskNumber()))
 			}
 		}
+
 		h.step(then)
 	})
 }
@@ -117,6 +121,7 @@ func (h *replicaHost) step(in replica.Input) {
 func kindOf(s replica.Send) string {
 	c, err := replica.ContentsOf(s.Message)
 	must(err)
+
 	switch {
 	case len(c.Deltas) > 0:
 		return "delta"
@@ -129,6 +134,7 @@ func kindOf(s replica.Send) string {
 	case c.Acknowledgement:
 		return "acknowledgement"
 	}
+
 	return "mark"
 }
 
@@ -145,6 +151,7 @@ func (all replicas) converge(r *run, want bits, rest bool) (err error) {
 				some |= h.durable
 			}
 		}
+
 		err = nil
 		for _, id := range r.Nodes() {
 			switch h := all[id]; {
@@ -156,8 +163,10 @@ func (all replicas) converge(r *run, want bits, rest bool) (err error) {
 				err = fmt.Errorf("replica %v never comes to rest", id)
 			}
 		}
+
 		return err == nil
 	}, 40*time.Second)
+
 	return err
 }
 
@@ -184,22 +193,30 @@ func (s synchronisation) play(r *run) error {
 			}
 		}
 	}
+
 	tell := func(to, of machine.NodeID) { all[to].step(replica.PeerUp{ID: of, Incarnation: r.Incarnation(of)}) }
 	r.Lossy(false)
+
 	for id := machine.NodeID(1); id <= s.nodes; id++ {
 		r.AddNode(id, func(e *env) sim.Handler[packet] {
 			h := startReplica(r, e, e.Send, s.retry)
 			all[id] = h
-			neighbours(id, func(other machine.NodeID) { tell(id, other); tell(other, id) })
+			neighbours(id, func(other machine.NodeID) {
+				tell(id, other)
+				tell(other, id)
+			})
+
 			return sim.HandlerFunc[packet](func(from machine.NodeID, p packet) { h.receive(from, p.body.(replicaMessage)) })
 		})
 	}
+
 	must(all.converge(r, 0, true))
 
 	r.Lossy(!s.wiped)
 	want := bits(1)
 	all[1].write(1)
 	r.RunFor(4 * time.Millisecond) // it is durable, and on its way
+
 	switch {
 	case s.twice:
 		all[1].write(2)
@@ -216,11 +233,13 @@ func (s synchronisation) play(r *run) error {
 		r.Wipe(2)
 		r.Restart(2)
 	}
+
 	return all.converge(r, want, s.retry == 0)
 }
 
 func TestReplicas(t *testing.T) {
 	t.Parallel()
+
 	survives(t, "three", depths{3, 5, 3}, synchronisation{nodes: 3, twice: true}.scenario())
 	survives(t, "mesh", depths{2, 5, 2}, synchronisation{nodes: 5, twice: true}.scenario())
 	survives(t, "ring", depths{2, 5, 2}, synchronisation{nodes: 5, ring: true, twice: true}.scenario())

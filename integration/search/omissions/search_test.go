@@ -43,10 +43,12 @@ type depths struct {
 func survives[M any](t *testing.T, name string, d depths, sc omit.Scenario[M]) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
+
 		if !*long {
 			omit.Check(t, 1, sc, omit.Options{Size: d.short})
 			return
 		}
+
 		t.Run("lineage", func(t *testing.T) { omit.Check(t, 3, sc, omit.Options{Size: d.long, Runs: 500_000}) })
 		t.Run("wide", func(t *testing.T) { omit.Check(t, 3, sc, omit.Options{Size: d.wide, Runs: 500_000, Wide: true}) })
 	})
@@ -56,18 +58,21 @@ func survives[M any](t *testing.T, name string, d depths, sc omit.Scenario[M]) {
 func breaks[M any](t *testing.T, name string, sc omit.Scenario[M], failure string, types ...string) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
+
 		result, err := omit.Search(sc, 1, omit.Options{Size: len(types)})
 		require.NoError(t, err)
 		t.Log(result)
 		c := result.Counterexample
 		require.NotNil(t, c, "the search has missed the fault")
 		require.ErrorContains(t, c, failure)
+
 		var lost []string
 		for i, m := range c.Set {
 			lost = append(lost, m.Type)
 			_, fails := omit.Replay(sc, c.Seed, slices.Delete(slices.Clone(c.Set), i, i+1)).(*omit.Counterexample)
 			require.False(t, fails, "the set is not minimal: it does not need %v", m)
 		}
+
 		require.ElementsMatch(t, types, lost)
 		set, err := omit.Parse(c.Set.String())
 		require.NoError(t, err)

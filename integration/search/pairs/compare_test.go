@@ -17,14 +17,17 @@ import (
 
 // compare requires that the application, an operator, the feed and a backup all show what the model has.
 func (w *world) compare() {
-	began, d := time.Now(), w.data()
+	began := time.Now()
+	d := w.data()
 	backup, err := cluster.OpenBackup(w.backUp())
 	require.NoError(w, err)
+
 	var backedUp []cluster.Record
 	for r, err := range backup.Records() {
 		require.NoError(w, err)
 		backedUp = append(backedUp, r)
 	}
+
 	inFeed := w.readFeed()
 	for _, key := range w.keys() {
 		shown, err := club.GetMember(w.client, key).Show(w.Context())
@@ -37,6 +40,7 @@ func (w *world) compare() {
 		w.requireAllowed("the backup", key, w.fieldsOf(key, backedUp, "tags"), began)
 		w.requireAllowed("the feed", key, w.fieldsOf(key, inFeed), began)
 	}
+
 	for _, r := range slices.Concat(backedUp, inFeed) {
 		require.Contains(w, w.model, r.Key, "%+v", r)
 	}
@@ -46,7 +50,8 @@ func (w *world) requireAllowed(reader, key string, found map[string]string, bega
 	for field, text := range found {
 		if v := w.model[key][field]; !w.model[key].allows(field, text, began) {
 			run, _ := club.Joining.At(w.client, key).Status(w.Context())
-			w.Fatalf("at %v %s has %q in %s of %s. The model has %q, and %q from %v on. The run: %+v", began, reader, text, field, key, v.now, v.then, v.at, run)
+			w.Fatalf("at %v %s has %q in %s of %s. The model has %q, and %q from %v on. The run: %+v",
+				began, reader, text, field, key, v.now, v.then, v.at, run)
 		}
 	}
 }
@@ -58,6 +63,7 @@ func (w *world) get(d *cluster.Data, key string) (all []cluster.Record) {
 			all = append(all, r)
 		}
 	}
+
 	return all
 }
 
@@ -67,11 +73,13 @@ func (w *world) fieldsOf(key string, all []cluster.Record, more ...string) map[s
 	for _, field := range append(more, "profile", "listed", "code", "diary", "letter", "rung", "welcomed") {
 		found[field] = ""
 	}
+
 	for _, r := range all {
 		field := r.State
 		if r.Is == "variable" {
 			field = r.Kind
 		}
+
 		if _, wanted := found[field]; wanted && r.Key == key {
 			found[field] = strings.TrimPrefix(found[field]+","+textOf(w.T, r), ",")
 			if isPerson := r.Value[0] == '{'; isPerson {
@@ -79,6 +87,7 @@ func (w *world) fieldsOf(key string, all []cluster.Record, more ...string) map[s
 			}
 		}
 	}
+
 	return found
 }
 
@@ -94,6 +103,7 @@ func textOf(t *testing.T, r cluster.Record) (text string) {
 		slices.Sort(names)
 		return strings.Join(names, ",")
 	}
+
 	require.NoError(t, json.Unmarshal(r.Value, &text))
 	return text
 }
@@ -111,18 +121,22 @@ func (w *world) readFeed() (all []cluster.Record) {
 	if w.feed.places == nil {
 		w.feed.places = map[string][]cluster.Record{}
 	}
+
 	for began, b := time.Now(), (cluster.FeedBatch{}); b.Position == "" || b.AsOf.Before(began); w.feed.position = b.Position {
 		b, err = feed.Next(w.Context())
 		require.NoError(w, err)
 		if len(b.Drop) > 0 {
 			clear(w.feed.places)
 		}
+
 		for _, c := range b.Changes {
 			w.feed.places[fmt.Sprint(c.Key, " ", c.Place)] = c.Records
 		}
 	}
+
 	for _, place := range slices.Sorted(maps.Keys(w.feed.places)) {
 		all = append(all, w.feed.places[place]...)
 	}
+
 	return all
 }

@@ -33,6 +33,7 @@ func seeds(t *testing.T, some, many uint64, test func(*testing.T, *rand.Rand)) {
 	if *long {
 		some = many
 	}
+
 	for seed := range some {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
@@ -47,6 +48,7 @@ func (s *site) work(r *rand.Rand) func() {
 	return func() {
 		ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
 		defer cancel()
+
 		switch kind {
 		case 0:
 			_ = bank.GetAccount(at, from).Mint(ctx)
@@ -75,6 +77,7 @@ func (s *site) copyTo(dir string, i int) {
 func (s *site) broken(running []*silo.Silo) (wrong string, failure error) {
 	ctx, cancel := context.WithTimeout(s.Context(), 3*time.Minute)
 	defer cancel()
+
 	var names []string
 	for i, at := range running {
 		names = append(names, fmt.Sprint("new at ", i))
@@ -83,14 +86,17 @@ func (s *site) broken(running []*silo.Silo) (wrong string, failure error) {
 			return "", failure
 		}
 	}
+
 	time.Sleep(12 * time.Second)
 	var sum int64
 	for i := range int64(accounts) {
 		balance, err := bank.GetAccount(running[0], i).Change(ctx, 0)
-		if sum += balance; err != nil {
+		sum += balance
+		if err != nil {
 			return "", err
 		}
 	}
+
 	var first []string
 	for i, at := range running {
 		minted, err := bank.Minted.On(at).Value(ctx)
@@ -98,6 +104,7 @@ func (s *site) broken(running []*silo.Silo) (wrong string, failure error) {
 		if err := errors.Join(err, unread); err != nil {
 			return "", err
 		}
+
 		visitors := slices.Sorted(all)
 		switch {
 		case minted != sum:
@@ -107,8 +114,10 @@ func (s *site) broken(running []*silo.Silo) (wrong string, failure error) {
 		case i > 0 && !slices.Equal(visitors, first):
 			return fmt.Sprintf("replicas differ: %q and %q", first, visitors), nil
 		}
+
 		first = visitors
 	}
+
 	return "", nil
 }
 
@@ -125,16 +134,20 @@ func isAboutCopies(err error) bool {
 
 // fromCopies starts a cluster from copies that are between 1 ms and 5 s apart, in a random order.
 func fromCopies(t *testing.T, r *rand.Rand, size, ledgers int) {
-	s, copies := newBank(t, size, ledgers, nil), newBank(t, size, ledgers, nil)
+	s := newBank(t, size, ledgers, nil)
+	copies := newBank(t, size, ledgers, nil)
 	s.start(s.all()...)
 	s.workFor(r, 6*time.Second+time.Duration(r.Int64N(int64(2*time.Second))), 30)
-	apart, order, older := time.Duration(float64(time.Millisecond)*math.Pow(5000, r.Float64())), r.Perm(size), 1+r.IntN(size-1)
+	apart := time.Duration(float64(time.Millisecond) * math.Pow(5000, r.Float64()))
+	order := r.Perm(size)
+	older := 1 + r.IntN(size-1)
 	for n, i := range order {
 		if n == older {
 			s.workFor(r, apart, 1+r.IntN(24))
 		}
 		s.copyTo(copies.dataDir(i), i)
 	}
+
 	s.kill(s.all()...)
 
 	var starting sync.WaitGroup
@@ -143,18 +156,26 @@ func fromCopies(t *testing.T, r *rand.Rand, size, ledgers int) {
 		if n >= older {
 			late = time.Duration(r.IntN(3)) * 5 * time.Second
 		}
-		starting.Go(func() { time.Sleep(late); copies.try(i) })
+
+		starting.Go(func() {
+			time.Sleep(late)
+			copies.try(i)
+		})
 	}
+
 	starting.Wait()
 	time.Sleep(12 * time.Second)
 	running := copies.running()
 	t.Logf("%d of %d copies are %v older; %d run. Refusals: %v", older, size, apart, len(running), copies.refusals)
+
 	for _, err := range copies.refusals {
 		require.True(t, isAboutCopies(err), "%v", err)
 	}
+
 	if len(running) < size {
 		require.NotEmpty(t, copies.refusals)
 	}
+
 	if 2*len(running) > size {
 		wrong, err := copies.broken(running)
 		require.Empty(t, wrong)
@@ -179,11 +200,16 @@ func TestNoSiloRefusesAfterAPowerCut(t *testing.T) {
 		done := make(chan struct{}, 60)
 		for range cap(done) {
 			operation := s.work(r)
-			working.Go(func() { operation(); done <- struct{}{} })
+			working.Go(func() {
+				operation()
+				done <- struct{}{}
+			})
 		}
+
 		for range r.IntN(cap(done) / 2) { // the others are under way
 			<-done
 		}
+
 		s.config.Disk = s.config.Disk.CutPower(50*r.IntN(2), r.Uint64())
 		s.kill(s.all()...)
 		working.Wait()
@@ -195,22 +221,27 @@ func TestNoSiloRefusesAfterAPowerCut(t *testing.T) {
 
 func TestOneOldCopyStopsNoOtherSilo(t *testing.T) {
 	seeds(t, 2, 2, func(t *testing.T, r *rand.Rand) {
-		s, kept := newBank(t, 3, 0, nil), t.TempDir()
+		s := newBank(t, 3, 0, nil)
+		kept := t.TempDir()
 		s.start(s.all()...)
 		s.workFor(r, 4100*time.Millisecond, 10)
 		s.copyTo(kept, 0)
 		require.NoError(t, bank.Visitors.On(s.silos[0]).Add(variable.WithLevel(t.Context(), variable.All), "lost by the copy"))
+
 		returning := s.all()
 		if t.Name()[len(t.Name())-1] == '0' { // the others go on
 			returning = []int{0}
 		}
+
 		s.kill(returning...)
 		require.NoError(t, errors.Join(os.RemoveAll(s.dataDir(0)), os.CopyFS(s.dataDir(0), os.DirFS(kept))))
+
 		for range 2 {
 			clear(s.refusals)
 			s.tryAll(returning...)
 			require.True(t, isAboutCopies(s.refusals[0]), "%v", s.refusals)
 			require.Len(t, s.running(), 2)
+
 			s.requireWhole()
 			returning = s.all()
 			s.kill(returning...)
@@ -230,6 +261,7 @@ func newerThird(t *testing.T, between func(*site)) *site {
 	s.copyTo(copies.dataDir(2), 2)
 	s.kill(s.all()...)
 	copies.start(0, 1)
+
 	return copies
 }
 
@@ -263,17 +295,21 @@ func TestLedgersThatDisagreeServeOnlyIfThatIsAccepted(t *testing.T) {
 		time.Sleep(time.Second)
 		older := t.TempDir()
 		s.copyTo(older, 0)
+
 		for i := range int64(accounts - 1) {
 			require.NoError(t, bank.GetAccount(s.silos[0], i).Give(t.Context(), i+1))
 		}
+
 		s.copyTo(copies.dataDir(0), 0)
 		ledger := "/ledger-1"
 		require.NoError(t, errors.Join(os.RemoveAll(copies.dataDir(0)+ledger), os.CopyFS(copies.dataDir(0)+ledger, os.DirFS(older+ledger))))
+
 		for range 2 {
 			copies.try(0)
 			require.ErrorContains(t, copies.refusals[0], "ledger 1 lacks its part")
 			clear(copies.refusals)
 		}
+
 		copies.config.AcceptMixedCopies = true
 		copies.start(0)
 		_, err := bank.GetAccount(copies.silos[0], 0).Change(t.Context(), 1)

@@ -29,14 +29,18 @@ func (w *world) replace(kinds []grains.Kind, which ...int) {
 // settle waits until the client knows that all silos serve, and no slot moves.
 func (w *world) settle() {
 	time.Sleep(time.Second)
-	require.Eventually(w, func() bool { v := w.client.View(); return len(v.Living()) == len(w.silos) && v.Settled() }, time.Minute, 100*time.Millisecond)
+	require.Eventually(w, func() bool {
+		v := w.client.View()
+		return len(v.Living()) == len(w.silos) && v.Settled()
+	}, time.Minute, 100*time.Millisecond)
 }
 
-// markRuns says whether the unfinished runs may have to wait for their build. One that waited until now is due now.
+// markRuns reports whether the unfinished runs may have to wait for their build. One that waited until now is due now.
 func (w *world) markRuns(late bool) {
 	for _, p := range w.model {
 		if v := p["welcomed"]; !v.at.IsZero() && (late || v.late) {
-			if v.late = late; !late && v.at.Before(time.Now()) {
+			v.late = late
+			if !late && v.at.Before(time.Now()) {
 				v.at = time.Now().Add(-time.Second)
 			}
 			p["welcomed"] = v
@@ -52,21 +56,26 @@ func (w *world) migrate(string) {
 		w.odd = []string{w.unique()}
 		require.NoError(w, club.GetCart(w.client, w.odd[0]).Write(w.Context(), "item", w.odd[0]))
 	}
+
 	w.replace(second.Grains(), w.all()...)
 	w.second = true
 	w.resumeRuns()
+
 	var last cluster.Migrations
 	for range 100 {
 		var err error
 		last, err = w.operator.Migrations(w.Context())
 		require.NoError(w, err)
 		require.NotEmpty(w, last.All)
+
 		if !slices.ContainsFunc(last.All, w.isUnfinished) {
 			return
 		}
+
 		require.NotContains(w, last.All[0].Detail, "older build")
 		time.Sleep(500 * time.Millisecond)
 	}
+
 	w.Fatalf("not all migrations end: %+v", last)
 }
 
@@ -86,6 +95,7 @@ func (w *world) resumeRuns() {
 			}
 		}
 	}
+
 	w.markRuns(false)
 }
 
@@ -96,6 +106,7 @@ func (w *world) rollBack(string) {
 		which = which[:1]
 		w.replace(second.Grains(), which...)
 	}
+
 	w.markRuns(true)
 	w.replace(club.Grains(), which...)
 	w.second = false
@@ -110,25 +121,31 @@ func (w *world) backUp() string {
 
 // restore goes back to a backup. The provider and the stream go on, with what was written after it.
 func (w *world) restore(key string) {
-	dir, then := w.backUp(), w.model.clone()
+	dir := w.backUp()
+	then := w.model.clone()
 	w.pass(4 * time.Minute)
+
 	for _, feature := range []string{"states in the ledger", "states at a provider", "expiry", "events"} {
 		w.use(key, feature)
 	}
+
 	late := w.newPerson()
 	w.use(late, "expiry")
 	then[late] = person{}
+
 	for key, p := range w.model {
 		for _, field := range []string{"item", "login"} {
 			then[key][field] = p[field]
 		}
 	}
+
 	then[key]["letter"] = w.model[key]["letter"]
 	w.disconnect()
 	w.kill(w.all()...)
 	w.model, w.dir, w.feed = then, w.TempDir(), fed{}
 	_, err := cluster.RestoreBackup(dir, w.dataDir(0))
 	require.NoError(w, err)
+
 	w.start(0)
 	w.start(w.all()[1:]...)
 	w.connect()
@@ -138,7 +155,8 @@ func (w *world) restore(key string) {
 
 // importAnew copies the states of a person to a new key.
 func (w *world) importAnew(key string) {
-	d, to := w.data(), w.newPerson()
+	d := w.data()
+	to := w.newPerson()
 	var all []cluster.Record
 	for _, r := range w.get(d, key) {
 		if slices.Contains(imported, r.State) {
@@ -147,6 +165,7 @@ func (w *world) importAnew(key string) {
 			w.model[to].write(r.State, textOf(w.T, r))
 		}
 	}
+
 	_, err := d.Import(w.Context(), all, cluster.PutOptions{Create: true})
 	require.NoError(w, err)
 }
@@ -162,21 +181,27 @@ func (w *world) erase(key string) {
 	if err := club.Joining.At(w.client, key).Abandon(w.Context()); !errors.Is(err, txn.ErrNoRun) && !errors.Is(err, txn.ErrTooLate) {
 		require.NoError(w, err)
 	}
+
 	var keys []cluster.EraseKey
 	for _, kind := range []string{"stream:letters", "Member", "Cart", "tags", "joining"} {
 		keys = append(keys, cluster.EraseKey{Kind: kind, Key: key})
 	}
+
 	gone := append(w.odd, key)
 	for _, odd := range w.odd {
 		keys = append(keys, cluster.EraseKey{Kind: "Cart", Key: odd})
 	}
+
 	done, err := w.data().Erase(w.within(5*time.Minute), keys, cluster.EraseOptions{})
 	require.ErrorIs(w, err, cluster.ErrNotErased)
+
 	for _, text := range done.Remains { // neither has files here
 		require.Contains(w, text, "their provider")
 	}
+
 	delete(w.model, key)
 	w.odd = nil
+
 	for _, root := range []string{w.dir, w.backUp()} {
 		requireAbsent(w.T, root, gone...)
 	}
@@ -188,10 +213,13 @@ func (w *world) moveByLoad(key string) {
 		m, _ := w.client.View().Owner(club.GetMember(w.client, key).GrainID())
 		return m.Addr
 	}
+
 	hot := w.unique()
-	for holder(hot) != holder(key) || w.client.View().Slot(club.GetMember(w.client, hot).GrainID()) == w.client.View().Slot(club.GetMember(w.client, key).GrainID()) {
+	for holder(hot) != holder(key) || w.client.View().Slot(club.GetMember(w.client, hot).GrainID()) ==
+		w.client.View().Slot(club.GetMember(w.client, key).GrainID()) {
 		hot = w.unique()
 	}
+
 	at := w.silos[slices.IndexFunc(w.all(), func(i int) bool { return addr(i) == holder(key) })]
 	for round := 0; holder(hot) == holder(key); round++ {
 		require.Less(w, round, 20, "no slot moves")
@@ -200,6 +228,7 @@ func (w *world) moveByLoad(key string) {
 		}
 		time.Sleep(time.Second)
 	}
+
 	w.settle()
 }
 

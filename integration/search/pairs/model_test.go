@@ -54,7 +54,7 @@ func (p person) write(field, name string) {
 	}
 }
 
-// has says whether a feature holds something now, or has something to do.
+// has reports whether a feature holds something now, or has something to do.
 func (p person) has(feature string) bool {
 	return !slices.ContainsFunc(features[feature], func(field string) bool {
 		v := p[field]
@@ -62,12 +62,13 @@ func (p person) has(feature string) bool {
 	})
 }
 
-// allows says whether a reader that began at some time may have found a text in a field.
+// allows reports whether a reader that began at some time may have found a text in a field.
 func (p person) allows(field, found string, began time.Time) bool {
 	v := p[field]
 	if field == "index" {
 		return p["listed"].now == "" && found == "" || found == fmt.Sprint(len(p["listed"].now))
 	}
+
 	before := v.at.IsZero() || v.late || began.Before(v.at.Add(slack))
 	after := !v.at.IsZero() && !time.Now().Before(v.at.Add(-time.Second))
 	return before && found == v.now || after && found == v.then

@@ -50,11 +50,15 @@ func TestPairs(t *testing.T) {
 			site: newSite(t, 2, silo.Config{Grains: club.Grains(), States: provider, BalanceEvery: time.Second}),
 			Rand: rand.New(rand.NewPCG(*seed, 0)), model: model{},
 		}
+
 		w.start(w.all()...)
 		w.connect()
 		defer w.disconnect()
+
 		type pair struct{ first, second string }
-		reached, order, all := map[pair]bool{}, w.everyPair(slices.Sorted(maps.Keys(events))), slices.Sorted(maps.Keys(features))
+		reached := map[pair]bool{}
+		order := w.everyPair(slices.Sorted(maps.Keys(events)))
+		all := slices.Sorted(maps.Keys(features))
 		for n, event := range order {
 			key := w.somebody()
 			isOwed := func(feature string) bool {
@@ -63,6 +67,7 @@ func TestPairs(t *testing.T) {
 			if isOwed("sagas") { // a run starts once
 				key = w.newPerson()
 			}
+
 			for _, feature := range all {
 				if w.IntN(3) == 0 || isOwed(feature) {
 					w.use(key, feature)
@@ -71,14 +76,17 @@ func TestPairs(t *testing.T) {
 					reached[pair{feature, event}] = true
 				}
 			}
+
 			t.Logf("%s %s of %s", time.Now().Format(time.TimeOnly), event, key)
 			events[event](w, key)
 			if n > 0 {
 				reached[pair{order[n-1], event}] = true
 			}
+
 			w.pass(time.Duration(w.IntN(4)) * 2 * time.Minute)
 			w.compare()
 		}
+
 		w.migrate("")
 		w.pass(club.Wait + 2*slack)
 		w.compare()
@@ -92,13 +100,17 @@ func (w *world) everyPair(names []string) (list []string) {
 	for _, name := range names {
 		next[name] = w.Perm(len(names))
 	}
+
 	for path := []string{names[w.IntN(len(names))]}; len(path) > 0; {
 		if last := path[len(path)-1]; len(next[last]) > 0 {
-			path, next[last] = append(path, names[next[last][0]]), next[last][1:]
+			path = append(path, names[next[last][0]])
+			next[last] = next[last][1:]
 		} else {
-			list, path = append(list, last), path[:len(path)-1]
+			list = append(list, last)
+			path = path[:len(path)-1]
 		}
 	}
+
 	return list
 }
 
@@ -151,6 +163,7 @@ func (w *world) use(key, feature string) {
 		default:
 			require.NoError(w, club.GetMember(w.client, key).Write(w.Context(), field, name))
 		}
+
 		w.model[key].write(field, name)
 		if field == "letter" || field == "welcomed" { // until it is delivered and that is noted, or the run has begun to wait
 			time.Sleep(time.Second)

@@ -36,14 +36,17 @@ func (p *firstExpiry) Save(ctx context.Context, by state.Owner, f state.Field, r
 func TestAValueWithAnOldTimeOfExpiryOutlastsARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, s := t.Context(), newSite(t, 1, silo.Config{Grains: simulatedtime.Grains(), States: &firstExpiry{}})
+		ctx := t.Context()
+		s := newSite(t, 1, silo.Config{Grains: simulatedtime.Grains(), States: &firstExpiry{}})
 		s.start(0)
 		const beforeBackup, afterBackup, newAfterBackup = "renewed before the backup", "renewed after it", "created after it"
+
 		save := func(keys ...string) {
 			for _, key := range keys {
 				require.NoError(t, simulatedtime.GetDraft(s.silos[0], key).Save(ctx, key))
 			}
 		}
+
 		save(beforeBackup, afterBackup)
 		time.Sleep(3 * time.Minute)
 		save(beforeBackup)
@@ -56,6 +59,7 @@ func TestAValueWithAnOldTimeOfExpiryOutlastsARestore(t *testing.T) {
 		_, err = operator.Backup(ctx, backup, cluster.BackupOptions{})
 		require.NoError(t, err)
 		require.NoError(t, operator.Close())
+
 		save(newAfterBackup)
 		time.Sleep(5 * time.Minute)
 		save(afterBackup, newAfterBackup)
@@ -65,14 +69,17 @@ func TestAValueWithAnOldTimeOfExpiryOutlastsARestore(t *testing.T) {
 		_, err = cluster.RestoreBackup(backup, s.dataDir(0))
 		require.NoError(t, err)
 		s.start(0)
+
 		texts := func() (all []string) {
 			for _, key := range []string{beforeBackup, afterBackup, newAfterBackup} {
 				text, err := simulatedtime.GetDraft(s.silos[0], key).Text(ctx)
 				require.NoError(t, err)
 				all = append(all, text)
 			}
+
 			return all
 		}
+
 		time.Sleep(9 * time.Minute)
 		require.Equal(t, []string{beforeBackup, afterBackup, newAfterBackup}, texts())
 		time.Sleep(2 * time.Minute)

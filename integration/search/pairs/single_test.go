@@ -52,14 +52,17 @@ func TestAJournalGoesOnWithAStateThatFitsNoSnapshot(t *testing.T) {
 			for range n {
 				require.NoError(t, ada.Write(t.Context(), "diary", name))
 			}
+
 			time.Sleep(time.Minute)
 			report, err := c.Inspect(t.Context(), cluster.Inspection{})
 			require.NoError(t, err)
 			return strings.Join(report.Warnings, "\n")
 		}
+
 		const warning = "the state of a journal fits no snapshot"
 		require.NotContains(t, write(3), warning)
 		require.Contains(t, write(1), warning)
+
 		c.Advance(2 * time.Hour)
 		require.Contains(t, write(2), warning, "in the next activation too")
 
@@ -80,26 +83,33 @@ func TestDenialsKeepTheirCauseAndGoWithAnErasure(t *testing.T) {
 		}
 		return nil
 	}
+
 	simulate(t, graintest.Config{Authorize: deny}, func(t *testing.T, c *graintest.Cluster) {
-		ctx, d := t.Context(), c.Device(principal)
+		ctx := t.Context()
+		d := c.Device(principal)
 		d.Disconnect()
 		require.NoError(t, club.Tags.At(d, "first").Add(ctx, "a")) // so that a hand-in ends between two changes of one variable
+
 		for key := range 3000 {
 			tags := club.Tags.At(d, fmt.Sprint(key))
 			require.NoError(t, errors.Join(tags.Add(ctx, "a"), tags.Add(ctx, "b")))
 		}
+
 		d.Connect()
 		require.NoError(t, d.Flush(ctx))
 		require.NotEmpty(t, d.Refused())
+
 		for _, r := range d.Refused() {
 			require.ErrorIs(t, r, grains.ErrDenied)
 		}
+
 		backUp := func() string {
 			dir := filepath.Join(t.TempDir(), "backup")
 			_, err := c.Operator().Backup(ctx, dir, cluster.BackupOptions{})
 			require.NoError(t, err)
 			return dir
 		}
+
 		requireAbsent(t, backUp(), principal)
 		data, err := c.Operator().Data(ctx)
 		require.NoError(t, err)
@@ -118,6 +128,7 @@ func TestAValueExpiresThatAProviderGetsBack(t *testing.T) {
 			require.NoError(t, err)
 			return shown["login"]
 		}
+
 		require.NoError(t, cart.Write(t.Context(), "login", "Ada Lovelace"))
 		c.Advance(time.Minute)
 		then := provider.copy(t)
@@ -130,6 +141,7 @@ func TestAValueExpiresThatAProviderGetsBack(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.Advance(3 * time.Minute)
 		require.Equal(t, "Ada Lovelace", user())
+
 		c.Advance(2 * time.Minute)
 		require.Empty(t, user())
 	})
@@ -141,15 +153,18 @@ func TestTheMigrationOfEventsEndsWithTheLastOldOne(t *testing.T) {
 		require.NoError(t, club.Arrivals.At(c, "ada").Publish(ctx, club.Person{Name: "Ada Lovelace"}))
 		c.Upgrade(0, second.Grains())
 		require.NoError(t, second.Arrivals.At(c.Silo(0), "bob").Publish(ctx, second.Person{First: "Bob"}))
+
 		phase := func() any {
 			c.Advance(2 * time.Hour)
 			all, err := c.Operator().Migrations(ctx)
 			require.NoError(t, err)
+
 			for _, m := range all.All {
 				if strings.Contains(m.Kind, "arrivals") {
 					return m.Phase
 				}
 			}
+
 			return all
 		}
 		require.Equal(t, cluster.MigrationOnUse, phase())
@@ -184,20 +199,24 @@ func (p *rewinding) List(ctx context.Context, kind string) iter.Seq2[state.Entry
 func (p *rewinding) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	version, err := p.memory().Save(ctx, by, f, r)
 	if err == nil {
 		p.saved[state.Entry{Grain: by.Grain, Field: f.Number}] = r.Value
 	}
+
 	return version, err
 }
 
 func (p *rewinding) copy(t *testing.T) *state.Memory {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	to := &state.Memory{}
 	for e, value := range p.saved {
 		_, err := to.Save(t.Context(), state.Owner{Grain: e.Grain}, state.Field{Number: e.Field}, state.Record{Value: value})
 		require.NoError(t, err)
 	}
+
 	return to
 }

@@ -33,13 +33,20 @@ func newSite(t *testing.T, size int, config silo.Config) *site {
 	if config.Network == nil {
 		config.Network = silo.NewNetwork()
 	}
+
 	var all []string
 	for i := range size {
 		all = append(all, addr(i))
 	}
-	config.Join, config.Logger = strings.Join(all, ","), quiet
+
+	config.Join = strings.Join(all, ",")
+	config.Logger = quiet
 	s := &site{T: t, config: config, dir: t.TempDir(), silos: make([]*silo.Silo, size), refusals: map[int]error{}}
-	t.Cleanup(func() { s.kill(s.all()...); time.Sleep(time.Minute) })
+	t.Cleanup(func() {
+		s.kill(s.all()...)
+		time.Sleep(time.Minute)
+	})
+
 	return s
 }
 
@@ -58,13 +65,18 @@ func (s *site) all() (all []int) {
 func (s *site) try(i int) {
 	ctx, cancel := context.WithTimeout(context.Background(), 40*time.Second)
 	defer cancel()
+
 	config := s.config
-	config.Advertise, config.DataDir = addr(i), s.dataDir(i)
+	config.Advertise = addr(i)
+	config.DataDir = s.dataDir(i)
 	config.Network.Wake()
 	one, err := silo.Start(ctx, config)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.silos[i] = one; err != nil && ctx.Err() == nil {
+
+	s.silos[i] = one
+	if err != nil && ctx.Err() == nil {
 		s.refusals[i] = err
 	}
 }
@@ -91,6 +103,7 @@ func (s *site) running() (all []*silo.Silo) {
 		if one == nil {
 			continue
 		}
+
 		select {
 		case s.refusals[i] = <-one.Failed():
 			s.kill(i)
@@ -98,17 +111,20 @@ func (s *site) running() (all []*silo.Silo) {
 			all = append(all, one)
 		}
 	}
+
 	return all
 }
 
 func (s *site) kill(which ...int) {
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	for _, i := range which {
 		if s.silos[i] != nil {
 			s.config.Network.Kill(addr(i))
 		}
 	}
+
 	for _, i := range which {
 		if s.silos[i] != nil {
 			_ = s.silos[i].Stop(dead)
@@ -121,6 +137,7 @@ func (s *site) stop(i int) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	s.config.Network.Wake()
 	require.NoError(s, s.silos[i].Stop(ctx))
 	s.silos[i] = nil

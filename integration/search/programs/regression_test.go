@@ -33,7 +33,8 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 	}, {
 		name:   "a transaction ends although it calls a grain twice that cannot be activated",
 		grains: []program.Grain{{Fragile: true, OnActivate: []program.Step{{Op: program.Fail, Form: program.OwnSentinel}}}, {}, {}},
-		step:   atomically(with(program.IgnoresError, call(program.Plain, child, call(program.Plain, parent))), call(program.Plain, other, call(program.Plain, parent))),
+		step: atomically(with(program.IgnoresError, call(program.Plain, child, call(program.Plain, parent))),
+			call(program.Plain, other, call(program.Plain, parent))),
 	}, {
 		name:   "a transaction commits although it calls a grain again that has deactivated itself",
 		grains: make([]program.Grain, 1),
@@ -83,7 +84,8 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 	}, {
 		name:   "parallel calls that come back to a grain in a transaction run one at a time",
 		grains: sharedParent,
-		step:   call(program.Plain, parent, atomically(nest(program.Parallel, call(program.Plain, parent, shortSleep), call(program.Plain, parent, shortSleep)))),
+		step: call(program.Plain, parent,
+			atomically(nest(program.Parallel, call(program.Plain, parent, shortSleep), call(program.Plain, parent, shortSleep)))),
 	}, {
 		name:   "a state that is loaded after the deadline reports the deadline",
 		grains: make([]program.Grain, 1),

@@ -50,7 +50,8 @@ type till struct {
 //grain:subscribe Sales
 func (t *till) OnSale(_ context.Context, amount int64, at stream.Position) error {
 	if at > t.last {
-		t.total, t.last = t.total+amount, at
+		t.total = t.total + amount
+		t.last = at
 	}
 	return nil
 }
@@ -82,6 +83,7 @@ func (l *lock) Guess(ctx context.Context, code int64) (bool, error) {
 	if code == 7 {
 		return true, nil
 	}
+
 	return false, txn.Atomic(ctx, l, func(ctx context.Context) error {
 		return l.wrong.Update(ctx, func(n *int64) error {
 			*n++

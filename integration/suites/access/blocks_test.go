@@ -31,12 +31,16 @@ func guessInBlock(ctx context.Context, c grains.Caller, key string) error {
 func TestTheSiloEndsASlowBlock(t *testing.T) {
 	for most, config := range map[time.Duration]silo.EdgeConfig{10 * time.Second: {}, time.Second: {BlockTime: time.Second}} {
 		synctest.Test(t, func(t *testing.T) {
-			c, ctx := graintest.Start(t, 3, Grains()), t.Context()
+			c := graintest.Start(t, 3, Grains())
+			ctx := t.Context()
 			bob := must(open(t, new(logins).door(c.Silo(0), config), "bob", edge.Config{}).Online(ctx))
 			long, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
-			ended, release := make(chan error, 1), make(chan struct{})
+
+			ended := make(chan error, 1)
+			release := make(chan struct{})
 			began := time.Now()
+
 			go func() {
 				ended <- txn.Atomic(long, bob, func(ctx context.Context) error {
 					_, err := GetLock(bob, "gate").Guess(ctx, 1)
@@ -44,10 +48,12 @@ func TestTheSiloEndsASlowBlock(t *testing.T) {
 					return err
 				})
 			}()
+
 			time.Sleep(most / 2)
 			_, err := GetLock(c, "gate").Guess(ctx, 1)
 			assert.NoError(t, err)
 			assert.InDelta(t, most, time.Since(began), float64(100*time.Millisecond), "when the other caller had the lock")
+
 			close(release)
 			err = <-ended
 			assert.ErrorIs(t, err, txn.ErrAborted)
@@ -84,6 +90,7 @@ func TestSlowBlocksKeepNobodyFromAGrain(t *testing.T) {
 				var blocks sync.WaitGroup
 				defer blocks.Wait()
 				defer cancel()
+
 				blocks.Go(func() {
 					for ; ctx.Err() == nil; time.Sleep(time.Second / 4) {
 						blocks.Go(func() {
@@ -96,10 +103,12 @@ func TestSlowBlocksKeepNobodyFromAGrain(t *testing.T) {
 						})
 					}
 				})
+
 				slow := func(ctx context.Context) error { // A device takes a while to commit.
 					if name == "a call" {
 						return use(ctx, alice)
 					}
+
 					return txn.Atomic(ctx, alice, func(ctx context.Context) error {
 						defer time.Sleep(soon / 2)
 						return use(ctx, alice)
@@ -112,6 +121,7 @@ func TestSlowBlocksKeepNobodyFromAGrain(t *testing.T) {
 				if name == "a block with another lock" && err != nil { // It has been slow with a lock too.
 					err = slow(ctx)
 				}
+
 				require.NoError(t, err, "before the silo knows bob")
 				assert.Less(t, time.Since(began), 2*most)
 
@@ -129,25 +139,31 @@ func TestSlowBlocksKeepNobodyFromAGrain(t *testing.T) {
 
 func TestADebtPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
 		bob := must(c.Device("bob").Online(ctx))
+
 		// waited returns how long a call waits that comes in the middle of a slow block.
 		waited := func(length time.Duration) time.Duration {
 			var block sync.WaitGroup
 			defer block.Wait()
+
 			block.Go(func() {
 				assert.NoError(t, txn.Atomic(ctx, bob, func(ctx context.Context) error {
 					defer time.Sleep(length)
 					return guessInBlock(ctx, bob, "gate")
 				}))
 			})
+
 			time.Sleep(length / 2)
 			began := time.Now()
 			must(GetLock(c, "gate").Guess(ctx, 1))
+
 			return time.Since(began).Round(time.Second / 10)
 		}
 		assert.Equal(t, 4*time.Second, waited(8*time.Second))
 		assert.Zero(t, waited(time.Second), "the block gives way, and runs again")
+
 		time.Sleep(2 * time.Minute)
 		assert.Equal(t, time.Second/2, waited(time.Second))
 	})
@@ -155,8 +171,11 @@ func TestADebtPasses(t *testing.T) {
 
 func TestManyBlocksThatWaitOweLessThanTheirHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
-		bob, shop := must(c.Device("bob").Online(ctx)), must(c.Device("shop").Online(ctx))
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
+		bob := must(c.Device("bob").Online(ctx))
+		shop := must(c.Device("shop").Online(ctx))
+
 		var all sync.WaitGroup
 		hold := func(length time.Duration) {
 			all.Go(func() {
@@ -165,8 +184,10 @@ func TestManyBlocksThatWaitOweLessThanTheirHolder(t *testing.T) {
 					return guessInBlock(ctx, bob, "gate")
 				}))
 			})
+
 			time.Sleep(time.Second / 2)
 		}
+
 		hold(9 * time.Second)
 		for i := range 10 {
 			all.Go(func() {
@@ -178,11 +199,13 @@ func TestManyBlocksThatWaitOweLessThanTheirHolder(t *testing.T) {
 				}))
 			})
 		}
+
 		all.Wait()
 		hold(3 * time.Second)
 		began := time.Now()
 		require.NoError(t, guessInBlock(ctx, shop, "gate"))
 		assert.Less(t, time.Since(began), time.Second)
+
 		all.Wait()
 	})
 }
@@ -205,14 +228,19 @@ func TestABlockIsRefusedBeforeTheCall(t *testing.T) {
 					ran.Add(1)
 					return next(ctx)
 				}}
-				c, ctx := graintest.StartWith(t, config), t.Context()
+
+				c := graintest.StartWith(t, config)
+				ctx := t.Context()
 				bob := must(c.Device("bob").Online(ctx))
 				for i := range 6 { // at all silos
 					gate := GetLock(bob, fmt.Sprint("gate ", i))
 					for _, call := range []func(context.Context) (bool, error){
 						func(ctx context.Context) (bool, error) { return gate.Guess(ctx, 1) },
 						func(ctx context.Context) (bool, error) { return gate.Guess(ctx, 7) },
-						func(ctx context.Context) (bool, error) { _, err := gate.Wrong(ctx); return false, err },
+						func(ctx context.Context) (bool, error) {
+							_, err := gate.Wrong(ctx)
+							return false, err
+						},
 					} {
 						_, err := txn.AtomicValue(ctx, bob, call)
 						assert.ErrorIs(t, err, grains.ErrDenied)
@@ -220,6 +248,7 @@ func TestABlockIsRefusedBeforeTheCall(t *testing.T) {
 						assert.ErrorIs(t, err, grains.ErrDenied)
 					}
 				}
+
 				assert.Zero(t, ran.Load(), "calls that have run")
 
 				assert.False(t, must(GetLock(bob, "gate 0").Guess(ctx, 1)), "outside a block")
@@ -249,6 +278,7 @@ func TestABlockGetsNoResultThatItMayNotCommit(t *testing.T) {
 				return next(ctx)
 			}},
 		})
+
 		ctx := t.Context()
 		bob := must(c.Device("bob").Online(ctx))
 		refused := func(name string, call func(context.Context) error) {
@@ -257,13 +287,19 @@ func TestABlockGetsNoResultThatItMayNotCommit(t *testing.T) {
 				inside = call(ctx)
 				return errors.New("the device undoes it")
 			})
+
 			assert.Error(t, inside, name)
 			assert.ErrorIs(t, err, grains.ErrDenied, name)
 			assert.ErrorIs(t, err, txn.ErrAborted, name)
 		}
+
 		for _, code := range []int64{1, 2, 7} {
-			refused("a guess", func(ctx context.Context) error { _, err := GetLock(bob, "gate").Guess(ctx, code); return err })
+			refused("a guess", func(ctx context.Context) error {
+				_, err := GetLock(bob, "gate").Guess(ctx, code)
+				return err
+			})
 		}
+
 		assert.EqualValues(t, 1, guesses.Load(), "after the first, the refusal comes before the call")
 
 		carol := must(c.Device("carol").Online(ctx))
@@ -271,13 +307,21 @@ func TestABlockGetsNoResultThatItMayNotCommit(t *testing.T) {
 			return txn.ReadAtomic(ctx, carol, func(ctx context.Context) (bool, error) { return GetLock(carol, "gate").Guess(ctx, code) })
 		}
 		assert.True(t, must(peek(7)), "a call that changes nothing, of a method that is not declared so")
-		assert.NoError(t, txn.Atomic(ctx, carol, func(ctx context.Context) error { _, err := GetLock(carol, "gate").Guess(ctx, 7); return err }))
+		assert.NoError(t, txn.Atomic(ctx, carol, func(ctx context.Context) error {
+			_, err := GetLock(carol, "gate").Guess(ctx, 7)
+			return err
+		}))
+
 		_, err := peek(1)
 		assert.Error(t, err)
 		_, err = peek(7)
 		assert.ErrorIs(t, err, grains.ErrDenied, "it would find the code by trying")
 
-		refused("through another grain", func(ctx context.Context) error { _, err := GetLock(bob, "bob").GuessAt(ctx, "gate", 1); return err })
+		refused("through another grain", func(ctx context.Context) error {
+			_, err := GetLock(bob, "bob").GuessAt(ctx, "gate", 1)
+			return err
+		})
+
 		refused("a variable, through a grain", func(ctx context.Context) error { return GetLock(bob, "bob").Note(ctx, "hello") })
 		began := time.Now()
 		assert.False(t, must(GetLock(bob, "gate").Guess(ctx, 1)))
@@ -288,9 +332,11 @@ func TestABlockGetsNoResultThatItMayNotCommit(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			_, err = GetLock(bob, "bob").Guess(ctx, wrong)
 			return err
 		}), "a readonly method of any grain, and a change of the own")
+
 		assert.EqualValues(t, 1, must(GetLock(bob, "bob").Wrong(ctx)))
 	})
 }
@@ -301,12 +347,15 @@ func TestAHookReadsWhatTheBlockHasWrittenBeforeACall(t *testing.T) {
 			if c.Variable.Key() != "comments" {
 				return nil
 			}
+
 			member, err := Items.At(grains.HookOf(ctx), "members").Contains(ctx, c.Principal)
 			if err == nil && !member {
 				err = errNo
 			}
+
 			return err
 		}})
+
 		for name, join := range map[string]func(context.Context, grains.Caller) error{
 			"ann": func(ctx context.Context, on grains.Caller) error { return Items.At(on, "members").Add(ctx, "ann") },
 			"bob": func(ctx context.Context, on grains.Caller) error { return GetLock(on, "members").Note(ctx, "bob") },
@@ -321,7 +370,8 @@ func TestAHookReadsWhatTheBlockHasWrittenBeforeACall(t *testing.T) {
 
 func TestAHandlerForbidsBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
 		bob := must(open(t, new(logins).door(c.Silo(0), silo.EdgeConfig{NoBlocks: true}), "bob", edge.Config{}).Online(ctx))
 		err := txn.Atomic(ctx, bob, func(context.Context) error {
 			t.Error("the function runs")

@@ -47,20 +47,26 @@ func TestOneReaderOfACopyLosesItsRight(t *testing.T) {
 				c, expelled, _ := board(t)
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
+
 				require.NoError(t, Items.At(c, "board").Add(ctx, "milk"))
-				alice, bob := streamed(ctx, c.Silo(2), "alice", path), streamed(ctx, c.Silo(2), "bob", path)
+				alice := streamed(ctx, c.Silo(2), "alice", path)
+				bob := streamed(ctx, c.Silo(2), "bob", path)
 				expelled.Store("bob", true)
 				require.Equal(t, http.StatusForbidden, askQuery(ctx, c.Silo(2), "bob", path, "").Code)
+
 				if !changes {
 					time.Sleep(6 * time.Second)
 					require.Len(t, bob, 1)
 				}
+
 				require.NoError(t, Items.At(c, "board").Add(ctx, "secret"))
 				time.Sleep(time.Second)
 				require.Len(t, bob, 1)
+
 				got := <-bob
 				require.Contains(t, got, "milk")
 				require.NotContains(t, got, "secret")
+
 				stop()
 				require.Contains(t, <-alice, "secret")
 			})
@@ -70,17 +76,21 @@ func TestOneReaderOfACopyLosesItsRight(t *testing.T) {
 
 func TestAReadThroughACopyIsFresh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, Grains()), t.Context()
+		c := graintest.Start(t, 3, Grains())
+		ctx := t.Context()
 		device := c.Device("alice")
 		streamed(ctx, c.Silo(1), "alice", "/variables/items/k")
+
 		for i, item := range numbered(0, 20) {
 			require.NoError(t, Items.At(c, "k").Add(variable.WithLevel(ctx, variable.All), item))
 			for _, path := range []string{"/variables/items/k", "/queries/items/k"} {
 				require.Contains(t, askQuery(ctx, c.Silo(1), "bob", path, "").Body.String(), item)
 			}
+
 			for _, p := range []variable.Place{c, c.Silo(0), c.Silo(2)} {
 				require.Equal(t, i+1, must(query.At(p, Items, "k").Page(ctx, "")).Total)
 			}
+
 			require.NoError(t, Items.At(device, "own").Add(ctx, item))
 			require.Equal(t, i+1, must(query.At(device, Items, "own").Page(ctx, "")).Total)
 		}
@@ -95,28 +105,33 @@ func TestAReadThroughACopyIsFresh(t *testing.T) {
 
 func TestAQueryOfADeletedVariableIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
 		require.NoError(t, Items.At(c, "k").Add(ctx, "milk"))
 		require.Equal(t, 1, must(query.At(c, Items, "k").Page(ctx, "")).Total)
 		require.NoError(t, Items.Delete(ctx, c.Silo(0), "k"))
 		time.Sleep(time.Second)
+
 		for _, p := range []variable.Place{c, c.Silo(0)} {
 			page, err := query.At(p, Items, "k").Page(ctx, "")
 			require.NoError(t, err)
 			require.Zero(t, page.Total)
 		}
+
 		require.JSONEq(t, `{"items":[],"total":0,"next":""}`, askQuery(ctx, c.Silo(0), "bob", "/queries/items/k", "").Body.String())
 	})
 }
 
 func TestAnIdleCopyDoesNotFetchAReleasedVariable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
 		device := c.Device("alice")
 		for _, key := range numbered(0, 50) { // The copy's first poll races with Release.
 			must(query.At(device, Items, key).Page(ctx, ""))
 			device.Release(Items.At(device, key))
 		}
+
 		time.Sleep(time.Second)
 		require.Empty(t, device.Held())
 	})
@@ -129,9 +144,11 @@ func TestAPrincipalPaysOnceForACopy(t *testing.T) {
 		for _, key := range []string{"a", "b"} {
 			require.NoError(t, Items.At(c, key).Add(ctx, numbered(0, 5000)...)) // Its copy takes more than half of the quota.
 		}
+
 		for range 10 {
 			require.Empty(t, streamed(ctx, c.Silo(0), "alice", "/queries/items/a"))
 		}
+
 		require.Equal(t, http.StatusTooManyRequests, askQuery(ctx, c.Silo(0), "alice", "/queries/items/b", "").Code)
 		require.Equal(t, http.StatusOK, askQuery(ctx, c.Silo(0), "bob", "/queries/items/b", "").Code)
 	})
@@ -140,12 +157,17 @@ func TestAPrincipalPaysOnceForACopy(t *testing.T) {
 // The queries keep only a window of their matches. Removals use that up, and a slow one gets many changes at once.
 func TestLiveQueriesOfOneCopyFollowAModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
-		items, source, random := Items.At(c, "k"), query.At(c, Items, "k"), rand.New(rand.NewPCG(1, 2))
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
+		items := Items.At(c, "k")
+		source := query.At(c, Items, "k")
+		random := rand.New(rand.NewPCG(1, 2))
+
 		model := map[string]bool{}
 		for _, item := range numbered(0, 400) {
 			model[item] = true
 		}
+
 		require.NoError(t, items.Add(ctx, numbered(0, 400)...))
 		const size = 3
 		first := query.Query[string]("").Size(size)
@@ -160,6 +182,7 @@ func TestLiveQueriesOfOneCopyFollowAModel(t *testing.T) {
 							assert.Error(t, ctx.Err(), err)
 							return
 						}
+
 						shown.Store(fmt.Sprint(after, pause), page)
 						select {
 						case <-time.After(pause):
@@ -169,6 +192,7 @@ func TestLiveQueriesOfOneCopyFollowAModel(t *testing.T) {
 				}()
 			}
 		}
+
 		check := func(pause time.Duration) {
 			all := slices.Sorted(maps.Keys(model))
 			for after := range queries {
@@ -177,22 +201,28 @@ func TestLiveQueriesOfOneCopyFollowAModel(t *testing.T) {
 				page := got.(query.Page[string])
 				require.Equal(t, fmt.Sprint(rest[:min(size, len(rest))], len(all), len(rest) > size), fmt.Sprint(page.Items, page.Total, page.Next != ""))
 			}
+
 			var page struct{ Total int }
 			require.NoError(t, json.Unmarshal(askQuery(ctx, c.Silo(0), "bob", "/queries/items/k", "").Body.Bytes(), &page))
 			require.Equal(t, len(all), page.Total)
 		}
+
 		for step := range 120 {
 			all := slices.Sorted(maps.Keys(model))
 			from, _ := slices.BinarySearch(all, []string{"", "000100"}[step%2])
-			removed, added := all[from:min(from+random.IntN(10), len(all))], fmt.Sprintf("%06d", random.IntN(500))
+			removed := all[from:min(from+random.IntN(10), len(all))]
+			added := fmt.Sprintf("%06d", random.IntN(500))
+
 			for _, item := range removed {
 				delete(model, item)
 			}
+
 			model[added] = true
 			require.NoError(t, items.Change(ctx, []string{added}, removed))
 			time.Sleep(20 * time.Millisecond)
 			check(0)
 		}
+
 		time.Sleep(time.Second)
 		check(time.Second)
 	})

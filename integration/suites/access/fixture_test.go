@@ -40,6 +40,7 @@ func (l *logins) who(r *http.Request) (string, error) {
 	if _, ended := l.ended.Load(token); ended {
 		return "", errNo
 	}
+
 	principal, _, _ := strings.Cut(token, "/")
 	return principal, nil
 }
@@ -51,14 +52,19 @@ func (l *logins) door(s *silo.Silo, c silo.EdgeConfig) *gateway.Handler {
 
 // open returns a device that connects to a handler in memory, unless c says otherwise.
 func open(t *testing.T, h *gateway.Handler, token string, c edge.Config) *edge.Node {
-	c.Grains, c.Sync, c.Logger = Shared(), "wss://silo/edge", quiet
+	c.Grains = Shared()
+	c.Sync = "wss://silo/edge"
+	c.Logger = quiet
 	c.Token = func(context.Context) (string, error) { return token, nil }
+
 	if c.Dial == nil {
 		c.Dial = func(context.Context, string) (session.Conn, error) { return h.Pipe(), nil }
 	}
+
 	n, err := edge.Open(t.Context(), c)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = n.Close() })
+
 	return n
 }
 
@@ -69,6 +75,7 @@ func bare(t *testing.T, c session.Conn, token string) *session.Session {
 	s := session.New(c, session.Config{})
 	s.Start()
 	t.Cleanup(func() { s.Close(nil) })
+
 	return s
 }
 
@@ -78,6 +85,7 @@ func callNumber(ctx context.Context, c grains.Caller, kind, key string, number u
 		Append: func(b, v []byte) []byte { return append(b, v...) },
 		Decode: func(b []byte) ([]byte, error) { return b, nil },
 	}
+
 	_, err := wire.Call(ctx, wire.NewRef(c, kind, key), &wire.Method[[]byte, []byte]{Number: number, Name: "Raw", Args: raw, Result: raw}, args)
 	return err
 }

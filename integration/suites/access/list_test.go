@@ -140,19 +140,23 @@ func constants(t *testing.T, dir, typ string) (names []string) {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
 		}
+
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
 		require.NoError(t, err)
+
 		for _, d := range file.Decls {
 			block, ok := d.(*ast.GenDecl)
 			if !ok || block.Tok != token.CONST {
 				continue
 			}
+
 			is := false
 			for _, spec := range block.Specs {
 				v := spec.(*ast.ValueSpec)
 				if len(v.Values) > 0 { // or else it repeats the one before
 					is = fmt.Sprint(v.Type) == typ
 				}
+
 				for _, name := range v.Names {
 					if is {
 						names = append(names, file.Name.Name+"."+name.Name)
@@ -161,16 +165,19 @@ func constants(t *testing.T, dir, typ string) (names []string) {
 			}
 		}
 	}
+
 	return names
 }
 
 func TestEachRequestIsListed(t *testing.T) {
-	found := slices.Concat(constants(t, "cluster/session", "Service"), constants(t, "cluster/remote/protocol", "Op"), constants(t, "cluster/mirror/exchange", "Type"))
+	found := slices.Concat(constants(t, "cluster/session", "Service"),
+		constants(t, "cluster/remote/protocol", "Op"), constants(t, "cluster/mirror/exchange", "Type"))
 	for field := range reflect.TypeFor[device.Message]().Fields() {
 		if field.IsExported() {
 			found = append(found, "device."+field.Name)
 		}
 	}
+
 	assert.ElementsMatch(t, slices.Collect(maps.Keys(requests)), found)
 }
 
@@ -187,12 +194,15 @@ func TestEachKindIsListed(t *testing.T) {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, "_gen.go") {
 				return err
 			}
+
 			for range makes.FindAll(must(os.ReadFile(filepath.Join("../../..", path))), -1) {
 				found = append(found, path)
 			}
+
 			return nil
 		}))
 	}
+
 	assert.ElementsMatch(t, []string{"grains/graintest/fake.go", "grains/presence/kind.go", "grains/stream/kind.go", "txn/saga_grain.go"}, found)
 }
 
@@ -207,6 +217,7 @@ func refusing(t *testing.T) (*graintest.Cluster, func() []string) {
 		asked = append(asked, what)
 		return errNo
 	}
+
 	c := graintest.StartWith(t, graintest.Config{
 		Grains: Grains(), Friends: &silo.Friends{},
 		Authorize: func(_ context.Context, c grains.Call) error {
@@ -217,10 +228,12 @@ func refusing(t *testing.T) (*graintest.Cluster, func() []string) {
 		},
 		AuthorizeRead: func(context.Context, grains.Reading) error { return note(authorizeRead) },
 	})
+
 	return c, func() (all []string) {
 		mu.Lock()
 		defer mu.Unlock()
-		all, asked = slices.Compact(asked), nil
+		all = slices.Compact(asked)
+		asked = nil
 		return all
 	}
 }
@@ -232,6 +245,7 @@ func TestEachMethodIsListedAndGuarded(t *testing.T) {
 		for name, listed := range methods {
 			k, ok := wire.Of(c.Silo(0)).Hosted(name)
 			require.True(t, ok, name)
+
 			for who, caller := range callers {
 				found := map[uint32]string{}
 				for n := range uint32(1024) {
@@ -243,6 +257,7 @@ func TestEachMethodIsListedAndGuarded(t *testing.T) {
 						found[number] = append(asked(), silosOnly)[0]
 					}
 				}
+
 				assert.Equal(t, listed, found, "%s, for %s", name, who)
 			}
 		}
@@ -252,19 +267,26 @@ func TestEachMethodIsListedAndGuarded(t *testing.T) {
 func TestEachRequestIsGuarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, asked := refusing(t)
-		ctx, s, d := t.Context(), bare(t, c.Silo(0).EdgePipe("bob"), ""), c.Device("bob")
+		ctx := t.Context()
+		s := bare(t, c.Silo(0).EdgePipe("bob"), "")
+		d := c.Device("bob")
+
 		request := func(service session.Service, r protocol.Request) func() error {
 			return func() error {
 				return must(protocol.DecodeReply(must(s.Request(ctx, service, session.Calls, r.Append(nil))))).Error
 			}
 		}
+
 		view := func(typ exchange.Type) func() error {
 			return func() error {
 				_, err := s.Request(ctx, session.ServiceViews, session.Calls, (&exchange.Message{Type: typ, View: "items", Subscription: 1}).Encode())
 				return err
 			}
 		}
-		items, till, total := wire.NewID("items", "bob"), wire.NewID("doors.Till", "bob"), wire.MethodInfo{Number: 1}
+
+		items := wire.NewID("items", "bob")
+		till := wire.NewID("doors.Till", "bob")
+		total := wire.MethodInfo{Number: 1}
 		probes := map[string]func() error{
 			"session.ServiceCalls":   request(session.ServiceCalls, protocol.Request{To: till, Method: total}),
 			"protocol.ValidatedCall": request(session.ServiceCalls, protocol.Request{Op: protocol.ValidatedCall, To: till, Method: total}),
@@ -294,14 +316,17 @@ func TestEachRequestIsGuarded(t *testing.T) {
 				return d.Refused()[0]
 			},
 		}
+
 		for name, guard := range requests {
 			if guard != authorize && guard != authorizeRead {
 				continue
 			}
+
 			require.Contains(t, probes, name)
 			assert.ErrorIs(t, probes[name](), grains.ErrDenied, name)
 			hooks := asked()
-			assert.True(t, slices.Contains(hooks, guard) || guard == authorize && (slices.Contains(hooks, "Total") || slices.Contains(hooks, "Guess")), "%s has asked %v", name, hooks)
+			assert.True(t, slices.Contains(hooks, guard) || guard == authorize && (slices.Contains(hooks, "Total") || slices.Contains(hooks, "Guess")),
+				"%s has asked %v", name, hooks)
 		}
 
 		var served []session.Service
@@ -310,6 +335,7 @@ func TestEachRequestIsGuarded(t *testing.T) {
 				served = append(served, session.Service(n))
 			}
 		}
+
 		assert.Equal(t, []session.Service{
 			session.ServiceCalls, session.ServiceVariables, session.ServiceLedger, session.ServiceAtomic, session.ServiceObservers,
 			session.ServicePast, session.ServiceViews, session.ServiceTicket, session.ServiceFriends,
@@ -319,16 +345,20 @@ func TestEachRequestIsGuarded(t *testing.T) {
 
 // The framework has a variable of its own, and in 811117a three views for each saga. This cluster has no hooks.
 func TestTheFrameworksOwnDataIsClosed(t *testing.T) {
-	views, text := []string{"saga:buy.states", "saga:buy.listed", "saga:buy.runs"}, wire.StringCodec[string]()
+	views := []string{"saga:buy.states", "saga:buy.listed", "saga:buy.runs"}
+	text := wire.StringCodec[string]()
 	source := variable.By[string](variable.Set[string]("runs"))
 	kinds := append(Grains(), variable.SetKindBy(source, text))
 	for _, view := range views {
 		kinds = append(kinds, wire.NewNode(flow.Map(view, flow.Each(source), func(e flow.Entry[string, string]) string { return e.Value }), text, 1))
 	}
+
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, kinds), t.Context()
+		c := graintest.Start(t, 1, kinds)
+		ctx := t.Context()
 		s := bare(t, c.Silo(0).EdgePipe("bob"), "")
 		require.NoError(t, Buy.At(c, "alice/1").Start(ctx, Order{}))
+
 		for _, view := range views {
 			for _, m := range []exchange.Message{
 				{Type: exchange.Open, View: view}, {Type: exchange.Open, View: wire.GroupName(view, []byte{1})}, {Type: exchange.Page, View: view, Want: 10},
@@ -337,6 +367,7 @@ func TestTheFrameworksOwnDataIsClosed(t *testing.T) {
 				_, err := s.Request(ctx, session.ServiceViews, session.Calls, m.Encode())
 				assert.ErrorIs(t, err, grains.ErrDenied, m.View)
 			}
+
 			_, err := wire.Of(c).Follow(ctx, view)
 			assert.ErrorIs(t, err, grains.ErrDenied, "%s, for a client with a port", view)
 		}
@@ -345,6 +376,7 @@ func TestTheFrameworksOwnDataIsClosed(t *testing.T) {
 			Op: protocol.Mutate, To: wire.NewID(record.Name, record.Key("process", "alice")),
 			Body: crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{"forged"}}, wire.StringCodec[string]()),
 		}
+
 		reply := must(protocol.DecodeReply(must(s.Request(ctx, session.ServiceVariables, session.Calls, forged.Append(nil)))))
 		assert.ErrorIs(t, reply.Error, grains.ErrDenied)
 	})

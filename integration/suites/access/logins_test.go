@@ -43,12 +43,16 @@ func TestAHandlerChoosesItsPrincipals(t *testing.T) {
 		} {
 			conn := new(logins).door(s, c.config).Pipe()
 			w, err := session.Greet(t.Context(), conn, session.Hello{Token: c.token})
-			if _ = conn.Close(); err != nil {
+			_ = conn.Close()
+
+			if err != nil {
 				require.ErrorIs(t, err, grains.ErrDenied)
 				w.Principal = refused
 			}
+
 			assert.Equal(t, c.want, w.Principal, "%q with %+v", c.token, c.config)
 		}
+
 		prefixed := bare(t, new(logins).door(s, silo.EdgeConfig{Prefix: "user:", Every: time.Second}).Pipe(), "alice")
 		prefixed.Handle(session.ServiceToken, func(context.Context, []byte) ([]byte, error) { return []byte("alice"), nil })
 		time.Sleep(3 * time.Second)
@@ -58,14 +62,17 @@ func TestAHandlerChoosesItsPrincipals(t *testing.T) {
 
 // board starts silos whose hook lets all read, but for those in expelled. It hangs for them while slow is set.
 func board(t *testing.T) (c *graintest.Cluster, expelled *sync.Map, slow *atomic.Bool) {
-	expelled, slow = new(sync.Map), new(atomic.Bool)
+	expelled = new(sync.Map)
+	slow = new(atomic.Bool)
 	return graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), AuthorizeRead: func(ctx context.Context, r grains.Reading) error {
 		if _, out := expelled.Load(r.Principal); !out {
 			return nil
 		}
+
 		if slow.Load() {
 			<-ctx.Done()
 		}
+
 		return errNo
 	}}), expelled, slow
 }
@@ -84,24 +91,30 @@ func TestAnExpelledMemberGetsNothingMore(t *testing.T) {
 					for range 3 {
 						bobs = append(bobs, c.Device("bob"))
 					}
+
 					for range 3 {
 						alices = append(alices, c.Device("alice"))
 					}
+
 					for _, d := range append(bobs, alices...) {
 						require.NoError(t, d.Hold(ctx, Items.At(d, "board")))
 					}
+
 					expelled.Store("bob", true)
 					slow.Store(hangs)
 					began := time.Now()
 					require.NoError(t, expel(ctx, c.Silo(1)))
 					require.NoError(t, Items.At(c, "board").Add(ctx, "secret"))
 					time.Sleep(time.Second - time.Since(began))
+
 					for _, d := range bobs {
 						has, err := Items.At(d, "board").Contains(ctx, "secret")
-						if assert.False(t, has); !hangs {
+						assert.False(t, has)
+						if !hangs {
 							assert.ErrorIs(t, err, grains.ErrDenied)
 						}
 					}
+
 					for _, d := range alices {
 						assert.True(t, must(Items.At(d, "board").Contains(ctx, "secret")))
 					}
@@ -121,7 +134,10 @@ func TestARecheckOvertakesAFetch(t *testing.T) {
 			time.Sleep(time.Second) // It has read the old members.
 			return nil
 		}})
-		s, ctx, d := c.Silo(0), t.Context(), c.Device("bob")
+
+		s := c.Silo(0)
+		ctx := t.Context()
+		d := c.Device("bob")
 		time.AfterFunc(time.Second/2, func() { assert.NoError(t, s.Recheck(ctx, Items.At(s, "board").ID())) })
 		assert.ErrorIs(t, d.Hold(ctx, Items.At(d, "board")), grains.ErrDenied)
 		assert.ErrorIs(t, s.Recheck(ctx, wire.NewID("doors.Till", "board")), grains.ErrNoSuchKind)
@@ -130,14 +146,17 @@ func TestARecheckOvertakesAFetch(t *testing.T) {
 
 func TestARevocationOvertakesALogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, ctx := graintest.Start(t, 1, Grains()).Silo(0), t.Context()
+		s := graintest.Start(t, 1, Grains()).Silo(0)
+		ctx := t.Context()
 		h := s.Edges(func(*http.Request) (string, error) {
 			time.Sleep(time.Second) // It has found the login valid.
 			return "bob", nil
 		}).(*gateway.Handler)
+
 		time.AfterFunc(time.Second/2, func() { assert.NoError(t, s.Revoke(ctx, "bob")) })
 		conn := h.Pipe()
 		defer conn.Close()
+
 		_, err := session.Greet(ctx, conn, session.Hello{})
 		assert.ErrorIs(t, err, grains.ErrNotExecuted)
 		bare(t, h.Pipe(), "") // The next is checked after it.
@@ -149,8 +168,10 @@ func TestRevokeSaysWhichSiloHasNotAnswered(t *testing.T) {
 		c := graintest.Start(t, 3, Grains())
 		c.Pause(2)
 		defer c.Resume(2)
+
 		soon, cancel := context.WithTimeout(t.Context(), time.Second/2)
 		defer cancel()
+
 		err := c.Silo(0).Revoke(soon, "bob")
 		assert.ErrorIs(t, err, grains.ErrUnknown)
 		assert.ErrorContains(t, err, c.Silo(2).Addr())
@@ -167,6 +188,7 @@ func TestAnOutageOfLoginsEndsNoTicket(t *testing.T) {
 			}
 			return "alice", nil
 		}, silo.EdgeConfig{Every: time.Second}).(*gateway.Handler)
+
 		ticket := func(s *session.Session) []byte {
 			return must(s.Request(t.Context(), session.ServiceTicket, session.Control, nil))
 		}
@@ -176,6 +198,7 @@ func TestAnOutageOfLoginsEndsNoTicket(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		require.Error(t, s.Context().Err())
 		assert.NotErrorIs(t, context.Cause(s.Context()), grains.ErrDenied)
+
 		down.Store(false)
 		assert.Equal(t, before, ticket(bare(t, h.Pipe(), "")))
 	})
@@ -183,7 +206,8 @@ func TestAnOutageOfLoginsEndsNoTicket(t *testing.T) {
 
 func TestTicketsEndOnAllSilos(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, Grains()), t.Context()
+		c := graintest.Start(t, 3, Grains())
+		ctx := t.Context()
 		var l logins
 		ticket := func(at int, token string, config silo.EdgeConfig) (*session.Session, *peering.Ticket) {
 			s := bare(t, l.door(c.Silo(at), config).Pipe(), token)
@@ -226,9 +250,11 @@ func (c *cable) to(h *gateway.Handler) session.DialFunc {
 	return func(context.Context, string) (session.Conn, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		if c.off {
 			return nil, errors.New("the cable is out")
 		}
+
 		c.conns = append(c.conns, h.Pipe())
 		return c.conns[len(c.conns)-1], nil
 	}
@@ -237,10 +263,12 @@ func (c *cable) to(h *gateway.Handler) session.DialFunc {
 func (c *cable) pull(out bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.off = out
 	for _, conn := range c.conns {
 		_ = conn.Close()
 	}
+
 	c.conns = nil
 }
 
@@ -256,6 +284,7 @@ func TestALostDeviceIsNoPeerAnyMore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			ctx := t.Context()
 			s := must(silo.Start(ctx, silo.Config{Grains: Grains(), Logger: quiet}))
 			t.Cleanup(func() { _ = s.Stop(ctx) })
@@ -264,7 +293,9 @@ func TestALostDeviceIsNoPeerAnyMore(t *testing.T) {
 			if name == "refused in its session" {
 				config.Every = 100 * time.Millisecond
 			}
-			h, addr := l.door(s, config), porttest.Addr(t)
+
+			h := l.door(s, config)
+			addr := porttest.Addr(t)
 			var ofPhone cable
 			laptop := open(t, h, "alice/laptop", edge.Config{Listen: addr})
 			phone := open(t, h, "alice/phone", edge.Config{Peers: []string{addr}, Dial: ofPhone.to(h)})
@@ -272,6 +303,7 @@ func TestALostDeviceIsNoPeerAnyMore(t *testing.T) {
 			for _, d := range []*edge.Node{laptop, phone, tablet} {
 				require.NoError(t, d.Hold(ctx, Items.At(d, "alice")))
 			}
+
 			require.Eventually(t, func() bool { return laptop.Status().Peers == 2 }, patience, tick)
 
 			l.ended.Store("alice/phone", true)

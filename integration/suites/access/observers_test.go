@@ -39,15 +39,18 @@ func observe(t *testing.T, c grains.Caller) (*ear, EarRef) {
 
 func TestAReferenceLeadsToNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
 		bob := must(c.Device("bob").Online(ctx))
 		hers, secret := observe(t, must(c.Device("alice").Online(ctx)))
+
 		his, ref := observe(t, bob)
 		for step := range uint64(64) {
 			near := ref
 			near.Number += step - 32
 			_ = GetBell(bob, "bob").Ring(ctx, near)
 		}
+
 		synctest.Wait()
 		assert.Zero(t, hers.heard.Load())
 		assert.EqualValues(t, 1, his.heard.Load())
@@ -57,7 +60,9 @@ func TestAReferenceLeadsToNoOther(t *testing.T) {
 
 func TestSilosDialOnlyMembersAndClients(t *testing.T) {
 	t.Parallel()
-	ctx, addrs := t.Context(), []string{porttest.Addr(t), porttest.Addr(t), porttest.Addr(t)}
+
+	ctx := t.Context()
+	addrs := []string{porttest.Addr(t), porttest.Addr(t), porttest.Addr(t)}
 	silos := make([]*silo.Silo, len(addrs))
 	kinds := slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Name() != "doors.Bell" })
 	var started sync.WaitGroup
@@ -70,17 +75,21 @@ func TestSilosDialOnlyMembersAndClients(t *testing.T) {
 			assert.NoError(t, err)
 		})
 	}
+
 	started.Wait()
 	for _, s := range silos {
 		require.NotNil(t, s)
 		t.Cleanup(func() { _ = s.Stop(ctx) }) // That has ended: nobody waits for grains to move.
 	}
+
 	client := must(cluster.Connect(ctx, cluster.Config{Silos: addrs[0], Logger: quiet}))
 	defer client.Close()
+
 	require.Eventually(t, func() bool { return len(client.View().Living()) == 3 && client.View().Settled() }, patience, tick)
 
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
+
 	var dialled atomic.Bool
 	go func() {
 		if c, err := l.Accept(); err == nil {
@@ -88,6 +97,7 @@ func TestSilosDialOnlyMembersAndClients(t *testing.T) {
 			_ = c.Close()
 		}
 	}()
+
 	var madeUp EarRef
 	madeUp.Node, madeUp.Run, madeUp.Number = l.Addr().String(), 1, 1
 
@@ -100,6 +110,7 @@ func TestSilosDialOnlyMembersAndClients(t *testing.T) {
 			require.NoError(t, GetBell(silos[0], fmt.Sprint(i)).Ring(ctx, ref))
 		}
 	}
+
 	require.Eventually(t, func() bool { return ofClient.heard.Load() == bells && ofSilo.heard.Load() == bells }, patience, tick)
 	assert.False(t, dialled.Load(), "the address that is no node's")
 }

@@ -23,7 +23,8 @@ import (
 
 // askQuery returns the answer to a query by HTTP, once that has ended.
 func askQuery(ctx context.Context, s *silo.Silo, principal, path, accept string) *httptest.ResponseRecorder {
-	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", path, nil)
+	w := httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(ctx, "GET", path, nil)
 	r.Header.Set("Accept", accept)
 	s.API(func(*http.Request) (string, error) { return principal, nil }, silo.APIConfig{Serve: []string{"items", "lists"}}).ServeHTTP(w, r)
 	return w
@@ -34,22 +35,27 @@ func TestAQueryReadsOnlyWhatItsPrincipalMay(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{
 			Silos: 3, Grains: Grains(), Rules: []rules.Rule{rules.Read(Items, rules.Owner), rules.Group(Lists, rules.Owner)},
 		})
-		ctx, d := t.Context(), c.Device("bob")
+		ctx := t.Context()
+		d := c.Device("bob")
 		require.NoError(t, Items.At(c.Silo(0), "alice").Add(ctx, "secret"))
 		require.NoError(t, Items.At(c.Silo(0), "bob").Add(ctx, "milk"))
+
 		time.Sleep(time.Second)
 		for _, path := range []string{"/queries/items/bob", "/queries/lists?group=bob"} {
 			assert.JSONEq(t, `{"items":["milk"],"total":1,"next":""}`, askQuery(ctx, c.Silo(1), "bob", path, "").Body.String())
 		}
+
 		for _, path := range []string{"/queries/items/alice", "/queries/lists?group=alice", "/queries/lists"} {
 			for _, accept := range []string{"", "text/event-stream"} {
 				assert.Equal(t, http.StatusForbidden, askQuery(ctx, c.Silo(1), "bob", path, accept).Code, path)
 			}
 		}
+
 		for _, p := range []variable.Place{d, must(d.Online(ctx))} {
 			for _, source := range []*query.Source[string]{query.At(p, Items, "bob"), query.In(p, Lists, "bob")} {
 				assert.Equal(t, []string{"milk"}, must(source.Page(ctx, "")).Items)
 			}
+
 			for _, source := range []*query.Source[string]{query.At(p, Items, "alice"), query.In(p, Lists, "alice")} {
 				_, err := source.Page(ctx, "")
 				assert.ErrorIs(t, err, grains.ErrDenied)
@@ -66,12 +72,15 @@ func TestALiveQueryEndsWithTheRightToRead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, expelled, _ := board(t)
-				ctx, d := t.Context(), c.Device("bob")
+				ctx := t.Context()
+				d := c.Device("bob")
 				require.NoError(t, Items.At(c, "board").Add(ctx, "milk"))
+
 				ended := make(chan string, 4) // what each watch has got
 				for _, path := range []string{"/queries/items/board", "/queries/lists?group=board"} {
 					go func() { ended <- askQuery(ctx, c.Silo(2), "bob", path, "text/event-stream").Body.String() }()
 				}
+
 				for _, source := range []*query.Source[string]{query.At(d, Items, "board"), query.In(d, Lists, "board")} {
 					go func() {
 						var got string
@@ -79,13 +88,16 @@ func TestALiveQueryEndsWithTheRightToRead(t *testing.T) {
 							for _, item := range page.Items {
 								got += item
 							}
+
 							if err != nil {
 								assert.ErrorIs(t, err, grains.ErrDenied)
 							}
 						}
+
 						ended <- got
 					}()
 				}
+
 				time.Sleep(5 * time.Second)
 				require.Empty(t, ended)
 				expelled.Store("bob", true)
@@ -93,6 +105,7 @@ func TestALiveQueryEndsWithTheRightToRead(t *testing.T) {
 				require.NoError(t, Items.At(c, "board").Add(ctx, "secret"))
 				time.Sleep(5 * time.Second)
 				require.Len(t, ended, cap(ended))
+
 				for range cap(ended) {
 					got := <-ended
 					assert.Contains(t, got, "milk")

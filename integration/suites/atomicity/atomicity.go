@@ -95,6 +95,7 @@ func (a *account) add(ctx context.Context, amount int64) (now int64, err error) 
 		now = *balance
 		return nil
 	})
+
 	return now, err
 }
 
@@ -116,6 +117,7 @@ func (a *account) Statement(ctx context.Context, amount int64) (map[int64]int64,
 		for line := range int64(20) {
 			lines[line] = balance
 		}
+
 		return lines, err
 	})
 }
@@ -144,6 +146,7 @@ func (a *account) Checkout(ctx context.Context, step int) (int64, error) {
 	if _, err := a.Run(ctx, step); err != nil {
 		return 0, err
 	}
+
 	return a.raiseTo(ctx, 100)
 }
 

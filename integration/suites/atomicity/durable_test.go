@@ -48,6 +48,7 @@ func TestADurableCallReachesAGrainThatWaitsForIt(t *testing.T) {
 			return GetAccount(a, keyOf(child)).Show(ctx, once)
 		}))
 		require.NoError(f, err)
+
 		f.requireBalance(21, parent)
 	})
 }

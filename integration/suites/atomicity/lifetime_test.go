@@ -52,13 +52,16 @@ func TestAMethodsGoroutineCannotJoinTheTransactionLater(t *testing.T) {
 			order := Step(func(ctx context.Context, a *account) (int64, error) {
 				go func() {
 					defer close(done)
+
 					time.Sleep(100 * time.Millisecond)
 					late := context.WithoutCancel(ctx)
 					for name, use := range uses(a, keyOf(payee)) {
 						assert.ErrorIs(f, use(late), txn.ErrAborted, name)
 					}
+
 					assert.Error(f, errOf(a.add(late, 100)), "the grain's own state")
 				}()
+
 				return a.Add(ctx, 5)
 			})
 
@@ -66,6 +69,7 @@ func TestAMethodsGoroutineCannotJoinTheTransactionLater(t *testing.T) {
 				defer time.Sleep(callerGoesOn)
 				return errOf(shop.Run(ctx, order))
 			}))
+
 			<-done
 			f.requireBalance(5, shop)
 			f.requireBalance(0, payee)
@@ -82,6 +86,7 @@ func TestAnUnfinishedCallRollsTheTransactionBack(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			return errOf(GetAccount(c, keyOf(payer)).Add(ctx, -100))
 		}
+
 		inMethod := Step(func(ctx context.Context, a *account) (int64, error) { return 0, transfer(ctx, a) })
 		inOwnTransaction := Step(func(ctx context.Context, a *account) (int64, error) {
 			return 0, txn.Atomic(ctx, a, func(ctx context.Context) error { return transfer(ctx, a) })
@@ -103,6 +108,7 @@ func TestAnUnfinishedCallRollsTheTransactionBack(t *testing.T) {
 			require.ErrorIs(f, err, txn.ErrUnfinishedCall, name)
 			require.ErrorIs(f, err, txn.ErrAborted, name)
 			require.Error(f, <-credited, name)
+
 			f.requireBalance(0, payer)
 			f.requireBalance(0, payee)
 			require.Empty(f, credited, "%s has run once", name)
@@ -112,13 +118,15 @@ func TestAnUnfinishedCallRollsTheTransactionBack(t *testing.T) {
 
 func TestAnErrorComesBeforeAnUnfinishedCall(t *testing.T) {
 	fromEverywhere(t, graintest.Config{}, func(f *fixture) {
-		payee, declined := f.account(), errors.New("declined")
+		payee := f.account()
+		declined := errors.New("declined")
 		err := txn.Atomic(f.Context(), f.caller, func(ctx context.Context) error {
 			go func() { _, _ = payee.Run(ctx, addSlowly(100)) }()
 			time.Sleep(100 * time.Millisecond)
 			return declined
 		})
 		require.Equal(f, declined, err)
+
 		f.requireBalance(0, payee)
 	})
 }
@@ -133,7 +141,8 @@ func TestAnErrorComesBeforeTheCallsThatItCancels(t *testing.T) {
 	})
 
 	fromEverywhere(t, graintest.Config{}, func(f *fixture) {
-		payee, attempts := f.account(), 0
+		payee := f.account()
+		attempts := 0
 		err := txn.Atomic(f.Context(), f.caller, func(ctx context.Context) error {
 			attempts++
 			ctx, cancel := context.WithCancel(ctx)
@@ -142,10 +151,12 @@ func TestAnErrorComesBeforeTheCallsThatItCancels(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			cancel()
 			<-done
+
 			return declined
 		})
 		require.Equal(f, declined, err)
 		require.Equal(f, 1, attempts)
+
 		f.requireBalance(0, payee)
 	})
 }
@@ -190,12 +201,14 @@ func TestAReadOnlyTransactionNeedNotWaitForItsCalls(t *testing.T) {
 			time.Sleep(time.Second)
 			return 0, nil
 		})
+
 		_, err := txn.ReadAtomic(f.Context(), f.caller, func(ctx context.Context) (int64, error) {
 			go func() { _, _ = f.account().Show(ctx, slow) }()
 			time.Sleep(100 * time.Millisecond)
 			return f.account().Balance(ctx)
 		})
 		require.NoError(f, err)
+
 		time.Sleep(2 * time.Second)
 	})
 }

@@ -284,6 +284,7 @@ func TestTheOnlyTransactionOfAnIdempotentMethodCommitsOnce(t *testing.T) {
 		if unknown {
 			require.ErrorIs(f, errOf(payee.AddDoubled(txn.Retry(f.Context(), id), 50)), txn.ErrReplyLost)
 		}
+
 		f.requireBalance(50, payee)
 	})
 }

@@ -122,6 +122,7 @@ func TestACallThatOnlyReadsHasNotCommitted(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			config := lossy
 			config.Ledgers = ledgers
+
 			fromEverywhere(t, config, func(f *fixture) {
 				busy := GetAccount(f.cluster, "busy")
 				read := Step(func(ctx context.Context, a *account) (int64, error) {
@@ -136,6 +137,7 @@ func TestACallThatOnlyReadsHasNotCommitted(t *testing.T) {
 				for range 10 {
 					writers.Go(func() { assert.NoError(f, errOf(busy.Add(f.Context(), 1))) })
 				}
+
 				for _, step := range []int{read, planned} {
 					id, unknown := f.lose(func(ctx context.Context) error { return errOf(f.account().Run(ctx, step)) })
 					if unknown {
@@ -144,6 +146,7 @@ func TestACallThatOnlyReadsHasNotCommitted(t *testing.T) {
 						require.Equal(f, txn.Aborted, outcome)
 					}
 				}
+
 				writers.Wait()
 			})
 		})
@@ -166,6 +169,7 @@ func TestARetryGetsNoReplyThatTheMethodDidNotReturn(t *testing.T) {
 				}
 				return rest(ctx, a, balance)
 			})
+
 			fromEverywhere(t, lossy, func(f *fixture) {
 				payee := f.account()
 				id, unknown := f.lose(func(ctx context.Context) error { return errOf(payee.Run(ctx, deposit)) })
@@ -175,6 +179,7 @@ func TestARetryGetsNoReplyThatTheMethodDidNotReturn(t *testing.T) {
 					_, again := txn.IDOf(err)
 					require.False(f, again, "the outcome is known")
 				}
+
 				f.requireBalance(50, payee)
 			})
 		})
@@ -189,6 +194,7 @@ func TestAMethodWithTwoTransactionsKeepsNoReply(t *testing.T) {
 		if unknown {
 			require.ErrorIs(f, errOf(payee.AddTwice(txn.Retry(f.Context(), id), 50)), txn.ErrReplyLost)
 		}
+
 		f.requireBalance(100, payee)
 	})
 }
@@ -291,7 +297,8 @@ func TestARetryAppliesOnlyToItsCall(t *testing.T) {
 
 func TestARetryAfterTheOutcomeAbortedIsAborted(t *testing.T) {
 	fromEverywhere(t, lossy, func(f *fixture) {
-		payee, nothing := f.account(), Step(func(context.Context, *account) (int64, error) { return 0, nil })
+		payee := f.account()
+		nothing := Step(func(context.Context, *account) (int64, error) { return 0, nil })
 		id, unknown := f.lose(func(ctx context.Context) error { return errOf(payee.Run(ctx, nothing)) })
 		if !unknown {
 			return
@@ -312,11 +319,13 @@ func TestAbortedMeansThatTheCallChangedNothing(t *testing.T) {
 	abort := func(ctx context.Context, a *account) error {
 		ended, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		return txn.Atomic(ended, a, func(context.Context) error {
 			cancel()
 			return nil
 		})
 	}
+
 	addElsewhere := Step(func(ctx context.Context, a *account) (int64, error) { return GetAccount(a, "third").Add(ctx, 1) })
 	first := []struct {
 		name    string
@@ -325,7 +334,10 @@ func TestAbortedMeansThatTheCallChangedNothing(t *testing.T) {
 	}{
 		{"a read", false, func(ctx context.Context, a *account) error { return errOf(a.Balance(ctx)) }},
 		{"a call that reads", false, func(ctx context.Context, a *account) error { return errOf(GetAccount(a, "other").Balance(ctx)) }},
-		{"a rollback", false, func(ctx context.Context, a *account) error { _ = abort(ctx, a); return nil }},
+		{"a rollback", false, func(ctx context.Context, a *account) error {
+			_ = abort(ctx, a)
+			return nil
+		}},
 		{"a transaction", true, func(ctx context.Context, a *account) error { return errOf(a.Add(ctx, 1)) }},
 		{"a call that commits", true, func(ctx context.Context, a *account) error { return errOf(GetAccount(a, "other").Add(ctx, 1)) }},
 		{"a chain of calls", true, func(ctx context.Context, a *account) error {

@@ -51,8 +51,10 @@ var plain = wire.Codec[amount]{
 			case 2:
 				a.note, err = f.String()
 			}
+
 			return err
 		})
+
 		return a, err
 	},
 }
@@ -88,6 +90,7 @@ func (b Build) codec() wire.Codec[amount] {
 			return b.amount(old.value, "")
 		}, func(a amount) amount { return amount{value: a.value / 100} })
 	}
+
 	return wire.Since(2, plain)
 }
 
@@ -107,6 +110,7 @@ func (b Build) euros(a amount) (int64, error) {
 	case a.value%100 != change:
 		return 0, fmt.Errorf("%d cents were not converted exactly once", a.value)
 	}
+
 	return a.value / 100, nil
 }
 
@@ -131,7 +135,8 @@ type orders struct {
 
 // order is a struct because each build has codecs of its own, so grainc must not take the saga for a declaration.
 var order = func() (o orders) {
-	o.end, o.tip = txn.Signal[struct{}]("end"), txn.Signal[amount]("tip")
+	o.end = txn.Signal[struct{}]("end")
+	o.tip = txn.Signal[amount]("tip")
 	o.saga = txn.Saga("order",
 		txn.Await(o.end, func(context.Context, grains.Caller, *amount, struct{}) error { return nil }, nil),
 		txn.Await(o.tip, func(_ context.Context, _ grains.Caller, sum *amount, tip amount) error {
@@ -139,6 +144,7 @@ var order = func() (o orders) {
 			return nil
 		}, nil),
 	)
+
 	return o
 }()
 
@@ -155,10 +161,12 @@ func (b Build) EndOrder(ctx context.Context, c grains.Caller, id string) (euros 
 	if err := order.end.Send(ctx, order.saga.At(c, id), struct{}{}); err != nil {
 		return 0, err
 	}
+
 	a, err := order.saga.At(c, id).Wait(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	return b.euros(a)
 }
 
@@ -167,16 +175,21 @@ func (b Build) Kinds() []grains.Kind {
 	if b.Fields == nil {
 		b.Fields = []Field{Transactional, Durable, Journal}
 	}
+
 	codec := b.codec()
 	part := wire.PartSchema{Types: [][]string{{"int64"}, {"int64", "int64"}, {"", "int64"}}[b.Number-1]}
 	if b.Number == 2 {
 		part.Back = 1
 	}
+
 	schema := &wire.Schema{Kinds: []wire.KindSchema{{Name: Kind, Is: wire.IsGrain, Key: "string"}}}
 	for _, f := range b.Fields {
-		part.Number, part.Name, part.Is = f, names[f], [...]wire.Sort{1: wire.IsTxnState, wire.IsState, wire.IsJournal}[f]
+		part.Number = f
+		part.Name = names[f]
+		part.Is = [...]wire.Sort{1: wire.IsTxnState, wire.IsState, wire.IsJournal}[f]
 		schema.Kinds[0].Parts = append(schema.Kinds[0].Parts, part)
 	}
+
 	kinds := []grains.Kind{wire.NewKind(Kind, wire.KindOptions{PreferLocal: b.Local}, func(at *wire.Grain) *purse {
 		p := &purse{build: &b}
 		for _, f := range b.Fields {
@@ -190,15 +203,28 @@ func (b Build) Kinds() []grains.Kind {
 				wire.FoldIs(&p.journal, b.Fingerprint)
 			}
 		}
+
 		return p
 	}, method)}
+
 	if b.Saga {
-		part.Number, part.Name, part.Is = 0, "", wire.IsData
+		part.Number = 0
+		part.Name = ""
+		part.Is = wire.IsData
 		signal := part
-		signal.Name, signal.Is = "tip", wire.IsSignal
-		schema.Kinds = append(schema.Kinds, wire.KindSchema{Name: txn.SagaPrefix + "order", Is: wire.IsSaga, Key: "string", Parts: []wire.PartSchema{part, signal}})
+		signal.Name = "tip"
+		signal.Is = wire.IsSignal
+
+		schema.Kinds = append(schema.Kinds, wire.KindSchema{
+			Name:  txn.SagaPrefix + "order",
+			Is:    wire.IsSaga,
+			Key:   "string",
+			Parts: []wire.PartSchema{part, signal},
+		})
+
 		kinds = append(kinds, txn.SagaKinds(order.saga, codec, nil, order.end.Codec(wire.EmptyCodec), order.tip.Codec(codec))...)
 	}
+
 	return wire.WithSchema(schema, kinds)
 }
 
@@ -209,10 +235,12 @@ func (b Build) fold(sum, event amount) amount {
 	if b.Folds != nil {
 		b.Folds.Add(1)
 	}
+
 	euros, err := b.euros(event)
 	if err != nil {
 		panic(err)
 	}
+
 	return amount{value: sum.value + (1+b.Weight)*euros}
 }
 
@@ -270,8 +298,10 @@ var method = &wire.Method[Op, amount]{
 				case 5:
 					op.Events, err = f.Bool()
 				}
+
 				return err
 			})
+
 			return op, err
 		},
 	},
@@ -291,22 +321,31 @@ func (p *purse) do(ctx context.Context, op Op) (before int64, err error) {
 			if err == nil {
 				before, err = b.euros(a)
 			}
+
 			if err != nil || !op.Set {
 				return err
 			}
-			return p.transactional.Update(ctx, func(a *amount) error { *a = next; return nil })
+
+			return p.transactional.Update(ctx, func(a *amount) error {
+				*a = next
+				return nil
+			})
 		})
+
 		return before, err
 	case op.Field == Durable:
-		if before, err = b.euros(p.durable.Value); !p.durable.IsSaved() {
+		before, err = b.euros(p.durable.Value)
+		if !p.durable.IsSaved() {
 			before = None
 		}
+
 		if err != nil || !op.Set {
 			return before, err
 		}
 		if op.Euros == None {
 			return before, p.durable.Clear(ctx)
 		}
+
 		p.durable.Value = next
 		return before, p.durable.Save(ctx)
 	case op.Events:
@@ -317,10 +356,14 @@ func (p *purse) do(ctx context.Context, op Op) (before int64, err error) {
 			}
 			sum = b.fold(sum, e)
 		}
+
 		return sum.value, nil
 	}
-	if before = p.journal.State().value; op.Set {
+
+	before = p.journal.State().value
+	if op.Set {
 		err = p.journal.Append(ctx, next)
 	}
+
 	return before, err
 }

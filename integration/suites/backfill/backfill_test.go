@@ -45,6 +45,7 @@ func (c tested) replace(b Build, states state.Provider, silos ...int) {
 	if silos == nil {
 		silos = []int{0, 1, 2}
 	}
+
 	for _, i := range silos {
 		require.NoError(c.t, c.Replace(c.t.Context(), i, b, states))
 	}
@@ -54,6 +55,7 @@ func (c tested) await(wanted func(cluster.Migration) bool) []cluster.Migration {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
+
 	all, err := c.Await(ctx, wanted)
 	require.NoError(c.t, err)
 	return all
@@ -82,6 +84,7 @@ func (c tested) fill(purses int, fields ...Field) {
 			return err
 		})
 	}
+
 	require.NoError(c.t, calls.Wait())
 }
 
@@ -100,6 +103,7 @@ func (c tested) has(purses int, amount func(n int, f Field) int64, fields ...Fie
 			})
 		}
 	}
+
 	require.NoError(c.t, calls.Wait())
 }
 
@@ -118,17 +122,24 @@ func TestTheSilosConvertAllValuesWhenAllHaveTheMigration(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			const purses = 40
 			var activations atomic.Int64
-			first, second, third := first, second, third
+			first := first
+			second := second
+			third := third
 			first.Saga, second.Saga, third.Saga, second.Activations = true, true, true, &activations
 			local := base.Ledgers > 0 // their slots are not those that choose their ledgers
-			first.Local, second.Local, third.Local = local, local, local
+			first.Local = local
+			second.Local = local
+			third.Local = local
+
 			run(t, base, first, func(t *testing.T, c tested) {
 				c.fill(purses, Transactional, Durable, Journal) // purse 0 has empty encodings
 				require.NoError(t, first.StartOrder(t.Context(), c.Silo(0), "one", 12, 3))
 				c.replace(second, base.States, 0, 1)
 				time.Sleep(2 * time.Second)
+
 				for _, m := range c.await(in(cluster.MigrationWaiting)) {
 					require.Contains(t, m.Detail, "older build: silo-2:7020.")
 					require.Zero(t, m.Converted)
@@ -139,9 +150,11 @@ func TestTheSilosConvertAllValuesWhenAllHaveTheMigration(t *testing.T) {
 				for _, m := range c.await(IsDone) {
 					converted[m.Part] = m.Converted
 				}
+
 				require.Equal(t, map[string]int64{"coins": purses, "notes": purses, "receipts": purses, "data": 1, "tip": 1}, converted)
 				require.Zero(t, activations.Load())
 				require.Zero(t, c.active())
+
 				metrics := httptest.NewRecorder()
 				c.Silo(0).Handler().ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 				require.Contains(t, metrics.Body.String(), `martinelli_migration_done{kind="purses.Purse",part="coins",version="2"} 1`)
@@ -158,9 +171,11 @@ func TestTheSilosConvertAllValuesWhenAllHaveTheMigration(t *testing.T) {
 
 func TestABackfillLosesNoWriteAndSurvivesAKilledSilo(t *testing.T) {
 	t.Parallel()
+
 	const purses = 2000
 	slow := second
 	slow.Converts = func(int64) { time.Sleep(2 * time.Millisecond) } // callers overtake it
+
 	run(t, silo.Config{}, first, func(t *testing.T, c tested) {
 		require.NoError(t, c.Seed(t.Context(), purses))
 		c.replace(slow, nil)
@@ -168,6 +183,7 @@ func TestABackfillLosesNoWriteAndSurvivesAKilledSilo(t *testing.T) {
 		c.await(func(m cluster.Migration) bool { return m.Part != "coins" || m.Percent > 0 })
 		_, failed := load.Take()
 		require.Empty(t, failed)
+
 		c.Kill(1)
 		require.Less(t, c.await(func(cluster.Migration) bool { return true })[0].Percent, 100)
 		c.await(IsDone)
@@ -180,8 +196,10 @@ func TestABackfillLosesNoWriteAndSurvivesAKilledSilo(t *testing.T) {
 			euros, err := third.Decode(value)
 			require.NoError(t, err, key)
 			require.Equal(t, load.Amount(n, f), euros, key)
+
 			stored++
 		}))
+
 		require.Equal(t, 2*purses, stored)
 	})
 }
@@ -201,8 +219,11 @@ func (g *gate) pass(int64) {
 
 func TestAWriteBesideTheMigrationOfItsValueWins(t *testing.T) {
 	t.Parallel()
+
 	first, second := first, second
-	first.Fields, second.Fields = []Field{Transactional}, []Field{Transactional}
+	first.Fields = []Field{Transactional}
+	second.Fields = []Field{Transactional}
+
 	run(t, silo.Config{}, first, func(t *testing.T, c tested) {
 		g := gate{reached: make(chan struct{}), opened: make(chan struct{})}
 		second.Converts = g.pass
@@ -211,6 +232,7 @@ func TestAWriteBesideTheMigrationOfItsValueWins(t *testing.T) {
 		c.replace(second, nil)
 		<-g.reached
 		require.EqualValues(t, 5, c.do(5, Op{Field: Transactional, Set: true, Euros: 6}))
+
 		close(g.opened)
 		require.Zero(t, c.await(IsDone)[0].Converted)
 		require.EqualValues(t, 6, c.do(5, Op{Field: Transactional}))
@@ -219,18 +241,22 @@ func TestAWriteBesideTheMigrationOfItsValueWins(t *testing.T) {
 
 func TestAValueThatFailsIsShownAndTriedAgain(t *testing.T) {
 	t.Parallel()
+
 	const purses = 20
 	var broken atomic.Bool
 	broken.Store(true)
+
 	second := second
 	second.Converts = func(euros int64) {
 		if euros == 13 && broken.Load() {
 			panic("unlucky")
 		}
 	}
+
 	run(t, silo.Config{}, first, func(t *testing.T, c tested) {
 		c.fill(purses, Transactional, Durable, Journal)
 		c.replace(second, nil)
+
 		for _, m := range c.await(func(m cluster.Migration) bool { return m.Percent == 99 && m.Converted == purses-1 }) {
 			require.Equal(t, cluster.MigrationFailing, m.Phase)
 			require.Equal(t, 1, m.Failed)
@@ -238,26 +264,32 @@ func TestAValueThatFailsIsShownAndTriedAgain(t *testing.T) {
 			require.Equal(t, Key(13), m.Failures[0].Key)
 			require.Contains(t, m.Failures[0].Error, "unlucky")
 		}
+
 		troubles := func() []cluster.Trouble {
 			r, err := c.Inspect(t.Context(), cluster.Inspection{})
 			require.NoError(t, err)
 			return r.Troubles
 		}
+
 		time.Sleep(time.Second) // the slot has reached its last holder, whose replica knows the failures
 		troubles()              // a silo dates these from when it finds them
 		time.Sleep(5 * time.Second)
 		require.Len(t, troubles(), 3, "one for each field")
+
 		for _, found := range troubles() {
 			require.Equal(t, "migration", found.Area)
 			require.Equal(t, 1, found.Count)
 			require.Regexp(t, Key(13)+": .*unlucky", found.Cause)
 		}
+
 		c.has(13, filled, Transactional, Durable, Journal)
 		broken.Store(false)
+
 		for _, m := range c.await(IsDone) {
 			require.Zero(t, m.Failed)
 			require.EqualValues(t, purses, m.Converted)
 		}
+
 		time.Sleep(time.Second) // all replicas know
 		require.Empty(t, troubles())
 	})
@@ -265,8 +297,11 @@ func TestAValueThatFailsIsShownAndTriedAgain(t *testing.T) {
 
 func TestAMigrationThatHangsHoldsUpItsOwnGrainAlone(t *testing.T) {
 	t.Parallel()
+
 	first, second := first, second
-	first.Fields, second.Fields = []Field{Transactional}, []Field{Transactional}
+	first.Fields = []Field{Transactional}
+	second.Fields = []Field{Transactional}
+
 	run(t, silo.Config{}, first, func(t *testing.T, c tested) {
 		returns := make(chan struct{})
 		second.Converts = func(euros int64) {
@@ -274,10 +309,12 @@ func TestAMigrationThatHangsHoldsUpItsOwnGrainAlone(t *testing.T) {
 				<-returns
 			}
 		}
+
 		c.fill(10, Transactional)
 		c.replace(second, nil)
 		m := c.await(func(m cluster.Migration) bool { return m.Converted == 9 && m.Failed == 1 })[0]
 		require.Contains(t, m.Failures[0].Error, "has not returned")
+
 		close(returns)
 		c.await(IsDone)
 	})
@@ -285,6 +322,7 @@ func TestAMigrationThatHangsHoldsUpItsOwnGrainAlone(t *testing.T) {
 
 func TestActiveGrainsSaveAfterTheirValuesWereConverted(t *testing.T) {
 	t.Parallel()
+
 	const purses = 20
 	var broken atomic.Bool
 	second := second
@@ -293,6 +331,7 @@ func TestActiveGrainsSaveAfterTheirValuesWereConverted(t *testing.T) {
 			panic("not yet")
 		}
 	}
+
 	run(t, silo.Config{}, first, func(t *testing.T, c tested) {
 		c.fill(purses, Transactional, Durable, Journal)
 		broken.Store(true)
@@ -303,6 +342,7 @@ func TestActiveGrainsSaveAfterTheirValuesWereConverted(t *testing.T) {
 		c.has(purses, filled, Transactional, Durable, Journal)
 		c.await(IsDone)
 		require.Equal(t, purses, c.active())
+
 		for n := range purses {
 			for _, f := range []Field{Transactional, Durable, Journal} {
 				require.EqualValues(t, n, c.do(n, Op{Field: f, Set: true, Euros: 1}))
@@ -322,6 +362,7 @@ func TestOldValuesThatAppearLaterAreConverted(t *testing.T) {
 
 func TestABackfillBeginsAgainAfterAnOldBuildHasRun(t *testing.T) {
 	t.Parallel()
+
 	const purses = 30
 	states := new(state.Memory)
 	run(t, silo.Config{States: states}, second, func(t *testing.T, c tested) {
@@ -331,6 +372,7 @@ func TestABackfillBeginsAgainAfterAnOldBuildHasRun(t *testing.T) {
 		c.await(in(cluster.MigrationWaiting))
 		c.fill(purses, Durable)
 		require.NotZero(t, older(t, states))
+
 		c.replace(second, states, 0)
 		c.await(IsDone)
 		require.Zero(t, older(t, states))
@@ -344,6 +386,7 @@ func older(t *testing.T, states *state.Memory) (values int) {
 			values++
 		}
 	}
+
 	return values
 }
 
@@ -358,6 +401,7 @@ func valuesAt(t *testing.T, states *state.Memory) (all [][]byte) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -366,6 +410,7 @@ type unlisted struct{ state.Provider }
 
 func TestWithoutAListValuesAreConvertedOnUse(t *testing.T) {
 	t.Parallel()
+
 	second := second
 	second.Fields = []Field{Durable}
 	run(t, silo.Config{States: unlisted{new(state.Memory)}}, second, func(t *testing.T, c tested) {
@@ -375,12 +420,15 @@ func TestWithoutAListValuesAreConvertedOnUse(t *testing.T) {
 
 func TestASegmentThatShrinksStaysFull(t *testing.T) {
 	t.Parallel()
+
 	first, second := first, second
 	first.Fields, second.Fields, second.Fingerprint = []Field{Journal}, []Field{Journal}, 1 // it reads all segments
+
 	run(t, silo.Config{}, first, func(t *testing.T, c tested) {
 		for range 5 {
 			c.do(0, Op{Field: Journal, Set: true, Euros: 1, Note: strings.Repeat("x", 40<<10)})
 		}
+
 		c.replace(second, nil)
 		require.EqualValues(t, 3, c.await(IsDone)[0].Converted)
 		require.EqualValues(t, 5, c.do(0, Op{Field: Journal}))
@@ -390,6 +438,7 @@ func TestASegmentThatShrinksStaysFull(t *testing.T) {
 
 func TestASnapshotIsRebuiltOnceWhenItsFoldChanges(t *testing.T) {
 	t.Parallel()
+
 	const events, tail = 140, 140 % 64
 	var folds atomic.Int64
 	b := Build{Number: 1, Fields: []Field{Journal}, Folds: &folds}
@@ -397,6 +446,7 @@ func TestASnapshotIsRebuiltOnceWhenItsFoldChanges(t *testing.T) {
 		for range events {
 			c.do(0, Op{Field: Journal, Set: true, Euros: 1})
 		}
+
 		for i, step := range []struct {
 			fingerprint        uint64
 			weight, sum, folds int64
@@ -408,7 +458,8 @@ func TestASnapshotIsRebuiltOnceWhenItsFoldChanges(t *testing.T) {
 			{8, 1, 2 * events, tail},
 			{0, 0, events, tail}, // as the release before: its own snapshot was kept
 		} {
-			b.Fingerprint, b.Weight = step.fingerprint, step.weight
+			b.Fingerprint = step.fingerprint
+			b.Weight = step.weight
 			c.replace(b, nil)
 			folds.Store(0)
 			require.Equal(t, step.sum, c.do(0, Op{Field: Journal}), "step %d", i)

@@ -49,10 +49,12 @@ func Start(ctx context.Context, base silo.Config, b Build) (*Cluster, error) {
 	if config := c.rig.Configs[0]; err == nil {
 		c.Operator, err = cluster.Operate(ctx, cluster.Config{Silos: config.Join, Network: config.Network.Messages, Logger: config.Logger}, "")
 	}
+
 	if err != nil {
 		c.Stop()
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -60,9 +62,11 @@ func Start(ctx context.Context, base silo.Config, b Build) (*Cluster, error) {
 func (c *Cluster) Silo(i int) *silo.Silo {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for c.silos[i%len(c.silos)] == nil {
 		i++
 	}
+
 	return c.silos[i%len(c.silos)]
 }
 
@@ -76,13 +80,17 @@ func (c *Cluster) show(i int, s *silo.Silo) {
 func (c *Cluster) Replace(ctx context.Context, i int, b Build, states state.Provider) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	c.show(i, nil)
 	if err := c.rig.Stop(ctx, i); err != nil {
 		return err
 	}
-	c.rig.Configs[i].Grains, c.rig.Configs[i].States = b.Kinds(), states
+
+	c.rig.Configs[i].Grains = b.Kinds()
+	c.rig.Configs[i].States = states
 	err := c.rig.Start(ctx, i)
 	c.show(i, c.rig.Silos[i])
+
 	return err
 }
 
@@ -105,7 +113,9 @@ func (c *Cluster) Await(ctx context.Context, wanted func(cluster.Migration) bool
 	for {
 		bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
 		m, err := c.Migrations(bounded)
-		if cancel(); err == nil && len(m.All) > 0 && !slices.ContainsFunc(m.All, func(m cluster.Migration) bool { return !wanted(m) }) {
+		cancel()
+
+		if err == nil && len(m.All) > 0 && !slices.ContainsFunc(m.All, func(m cluster.Migration) bool { return !wanted(m) }) {
 			return m.All, nil
 		}
 		if !backoff.Sleep(ctx, 100*time.Millisecond) {
@@ -114,7 +124,7 @@ func (c *Cluster) Await(ctx context.Context, wanted func(cluster.Migration) bool
 	}
 }
 
-// IsDone says whether a migration is.
+// IsDone reports whether a migration is.
 func IsDone(m cluster.Migration) bool { return m.Phase == cluster.MigrationDone }
 
 // Key is that of the n-th purse.
@@ -126,6 +136,7 @@ func (c *Cluster) Seed(ctx context.Context, purses int) error {
 	const inBlock = 256
 	var blocks errgroup.Group
 	blocks.SetLimit(4)
+
 	s := c.Silo(0)
 	for from := 0; from < purses; from += inBlock {
 		blocks.Go(func() error {
@@ -137,12 +148,14 @@ func (c *Cluster) Seed(ctx context.Context, purses int) error {
 					r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key}), append(r.Writes, commit.Write{Key: key, Value: value})
 				}
 			}
+
 			return txn.Atomic(ctx, s, func(ctx context.Context) error {
 				link.BranchOf(wire.BlockOf(ctx)).Merge(r)
 				return nil
 			})
 		})
 	}
+
 	return blocks.Wait()
 }
 
@@ -151,15 +164,18 @@ func (c *Cluster) Stored(ctx context.Context, dir string, each func(key string, 
 	if _, err := c.Backup(ctx, dir, cluster.BackupOptions{Partial: true}); err != nil { // a silo may be dead
 		return err
 	}
+
 	file, err := os.Open(filepath.Join(dir, backup.Ledger))
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+
 	ledger := commit.NewLedger(commit.Config{})
 	if err := ledger.Restore(bufio.NewReader(file)); err != nil {
 		return err
 	}
+
 	ledger.States(func(w commit.Write) {
 		switch {
 		case w.Key.Grain.Kind() != Kind:
@@ -169,5 +185,6 @@ func (c *Cluster) Stored(ctx context.Context, dir string, each func(key string, 
 			each(w.Key.Grain.Key(), Durable, w.Value[1:])
 		}
 	})
+
 	return nil
 }

@@ -23,13 +23,17 @@ func TestStatesLargerThanTheCache(t *testing.T) {
 				time.Sleep(5 * time.Second) // the silos note the cluster's format
 				c.fill(purses, Transactional, Durable, Journal)
 				time.Sleep(5 * time.Second)
+
 				for i := range 3 {
-					tables, err := filepath.Glob(filepath.Join(c.rig.Configs[i].DataDir, map[int]string{0: "log", 3: "ledger-1"}[ledgers], "snapshots/*/files/*.sst"))
+					tables, err := filepath.Glob(filepath.Join(c.rig.Configs[i].DataDir,
+						map[int]string{0: "log", 3: "ledger-1"}[ledgers], "snapshots/*/files/*.sst"))
 					require.NoError(t, err)
 					require.NotEmpty(t, tables)
+
 					c.Kill(i)
 					c.replace(second, nil, i)
 				}
+
 				c.await(IsDone)
 				c.replace(third, nil)
 				c.has(purses, filled, Transactional, Durable, Journal)
@@ -37,10 +41,14 @@ func TestStatesLargerThanTheCache(t *testing.T) {
 				_, err := c.Backup(t.Context(), filepath.Join(dir, "backup"), cluster.BackupOptions{})
 				require.NoError(t, err)
 				alone := c.rig.Configs[0]
-				alone.Network, alone.Join, alone.DataDir = silo.NewNetwork(), "", filepath.Join(dir, "restored")
-				alone.Grains, alone.Ledgers = third.Kinds(), 3-ledgers
+				alone.Network = silo.NewNetwork()
+				alone.Join = ""
+				alone.DataDir = filepath.Join(dir, "restored")
+				alone.Grains = third.Kinds()
+				alone.Ledgers = 3 - ledgers
 				_, err = cluster.RestoreBackup(filepath.Join(dir, "backup"), alone.DataDir)
 				require.NoError(t, err)
+
 				for range 2 {
 					s, err := silo.Start(t.Context(), alone)
 					require.NoError(t, err)

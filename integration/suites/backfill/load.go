@@ -37,6 +37,7 @@ func (c *Cluster) StartLoad(ctx context.Context, callers, purses int, pause time
 			for i := 0; ; i++ {
 				n := (first + i/len(fields)*callers) % (purses / callers * callers)
 				l.raise(ctx, c, n, spot{Key(n), fields[i%len(fields)]})
+
 				select {
 				case <-time.After(pause):
 				case <-l.stop:
@@ -47,6 +48,7 @@ func (c *Cluster) StartLoad(ctx context.Context, callers, purses int, pause time
 			}
 		})
 	}
+
 	return l
 }
 
@@ -68,6 +70,7 @@ func (l *Load) raise(ctx context.Context, c *Cluster, n int, at spot) {
 		}
 		l.amounts[at], l.took = was+1, append(l.took, time.Since(began))
 		l.mu.Unlock()
+
 		return
 	}
 }
@@ -76,9 +79,11 @@ func (l *Load) raise(ctx context.Context, c *Cluster, n int, at spot) {
 func (l *Load) Amount(n int, f Field) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if euros, changed := l.amounts[spot{Key(n), f}]; changed {
 		return euros
 	}
+
 	return int64(n)
 }
 
@@ -86,7 +91,12 @@ func (l *Load) Amount(n int, f Field) int64 {
 func (l *Load) Take() (took []time.Duration, failed []error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	took, failed, l.took, l.failed = l.took, l.failed, nil, nil
+
+	took = l.took
+	failed = l.failed
+	l.took = nil
+	l.failed = nil
+
 	return took, failed
 }
 

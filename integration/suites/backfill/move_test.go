@@ -106,6 +106,7 @@ func TestAMoveFencesWhatAProviderHasForgotten(t *testing.T) {
 		c.await(IsDone)
 		require.True(t, from.forgets.Load())
 		require.False(t, to.forgets.Load(), "its wrapper hides Fence")
+
 		for slot := range view.Slots {
 			_, fenced := from.fenced.Load(slot)
 			require.True(t, fenced, "slot %d", slot)
@@ -123,7 +124,8 @@ func TestAMoveToACopyIsRefused(t *testing.T) {
 		c.await(IsDone)
 		c.replace(first, original)
 
-		by, mark := state.Owner{Grain: wire.NewID("martinelli.states", Kind), Token: 1}, []state.Field{{Number: 1}}
+		by := state.Owner{Grain: wire.NewID("martinelli.states", Kind), Token: 1}
+		mark := []state.Field{{Number: 1}}
 		records, err := original.Load(t.Context(), by, mark)
 		require.NoError(t, err)
 		_, err = dump.Load(t.Context(), by, mark)
@@ -136,6 +138,7 @@ func TestAMoveToACopyIsRefused(t *testing.T) {
 
 func TestAMoveThatCannotFinishKeepsBothProvidersAndCanBeReversed(t *testing.T) {
 	t.Parallel()
+
 	const purses, loaded = 30, 10
 	from, to := new(state.Memory), new(state.Memory)
 	run(t, silo.Config{States: unlisted{from}}, first, func(t *testing.T, c tested) {
@@ -146,26 +149,31 @@ func TestAMoveThatCannotFinishKeepsBothProvidersAndCanBeReversed(t *testing.T) {
 		c.refuses(1, to, "at another provider")
 		c.replace(first, there, 1, 2)
 		require.Contains(t, c.await(in(cluster.MigrationOnUse))[0].Detail, "move only when their grains are loaded")
+
 		c.has(loaded, filled, Durable)
 		require.Len(t, valuesAt(t, to), loaded)
 		require.Len(t, valuesAt(t, from), purses-loaded)
+
 		c.do(0, Op{Field: Durable, Set: true, Euros: None})
 
 		c.refuses(0, to, "are moving between two providers")
 		c.refuses(0, from, "are moving between two providers")
 		c.refuses(0, state.Move(from, new(state.Memory)), "are moving between other providers")
+
 		amount := func(n int, _ Field) int64 {
 			if n == 0 {
 				return None
 			}
 			return int64(n)
 		}
+
 		c.replace(first, state.Move(to, from), 0)
 		time.Sleep(time.Second)
 		c.has(purses, amount, Durable)
 		c.replace(first, state.Move(to, from), 1, 2)
 		c.await(IsDone)
 		require.Empty(t, valuesAt(t, to))
+
 		c.replace(first, from)
 		c.has(purses, amount, Durable)
 	})
@@ -186,14 +194,17 @@ func (s *stubborn) Save(ctx context.Context, by state.Owner, f state.Field, r st
 
 func TestAValueThatIsMovedHalfIsNotServed(t *testing.T) {
 	t.Parallel()
+
 	const purses = 20
-	from, to := &stubborn{Memory: new(state.Memory)}, new(state.Memory)
+	from := &stubborn{Memory: new(state.Memory)}
+	to := new(state.Memory)
 	run(t, silo.Config{States: from}, first, func(t *testing.T, c tested) {
 		c.fill(purses, Durable)
 		from.keeps.Store(true)
 		c.replace(first, state.Move(from, to))
 		m := c.await(func(m cluster.Migration) bool { return m.Failed == purses })[0]
 		require.Contains(t, m.Failures[0].Error, "the disk is full")
+
 		_, err := Do(t.Context(), c.Silo(0), Key(0), Op{Field: Durable, Set: true, Euros: None})
 		require.ErrorContains(t, err, "the disk is full", "the old value would come back")
 		c.Kill(2)
@@ -205,6 +216,7 @@ func TestAValueThatIsMovedHalfIsNotServed(t *testing.T) {
 
 func TestGrainsThatWereLoadedBeforeAMoveSaveAfterIt(t *testing.T) {
 	t.Parallel()
+
 	const purses = 30
 	from, to := new(state.Memory), new(state.Memory)
 	run(t, silo.Config{States: from}, first, func(t *testing.T, c tested) {
@@ -212,13 +224,16 @@ func TestGrainsThatWereLoadedBeforeAMoveSaveAfterIt(t *testing.T) {
 		c.replace(first, state.Move(from, to), 0, 1)
 		c.Kill(2)
 		time.Sleep(10 * time.Second)
+
 		for n := range purses { // two thirds stay where they are when the third silo is back
 			c.do(n, Op{Field: Durable})
 		}
+
 		require.Empty(t, valuesAt(t, to), "the third silo may come back as it was")
 		c.replace(first, state.Move(from, to), 2)
 		c.await(IsDone)
 		require.NotZero(t, c.active())
+
 		c.fill(purses, Durable)
 		require.Empty(t, valuesAt(t, from))
 		require.Len(t, valuesAt(t, to), purses)

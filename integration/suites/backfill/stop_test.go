@@ -20,11 +20,14 @@ func TestACallThatWaitsForAHolderEndsWithItsSilo(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		ref, ended := wire.NewRef(c.Silo(1), txn.SagaPrefix+"order", "a"), make(chan error, 1)
+
+		ref := wire.NewRef(c.Silo(1), txn.SagaPrefix+"order", "a")
+		ended := make(chan error, 1)
 		go func() {
 			_, err := wire.Call(ctx, ref, method, Op{})
 			ended <- err
 		}()
+
 		time.Sleep(5 * time.Second)
 		require.Empty(t, ended)
 		c.Kill(1)

@@ -20,18 +20,21 @@ import (
 // slowWork counts the calls of Work and Ring. The call "slow" takes an hour.
 func slowWork(ran *tally) bodies {
 	count := func(ctx context.Context, c Call) error {
-		if ran.add(c.Method + " " + c.What); c.What == "slow" {
+		ran.add(c.Method + " " + c.What)
+		if c.What == "slow" {
 			return sleep(ctx, time.Hour)
 		}
 		return nil
 	}
+
 	return bodies{"Work": count, "Ring": count}
 }
 
 func TestCallsAreStoredWhileASlowMethodRuns(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var ran tally
-		c, ctx := graintest.Start(t, 3, slowWork(&ran).kinds()), t.Context()
+		c := graintest.Start(t, 3, slowWork(&ran).kinds())
+		ctx := t.Context()
 		require.NoError(t, GetHand(c, "a").Work(ctx, "slow"))
 		time.Sleep(100 * time.Millisecond)
 
@@ -78,7 +81,9 @@ func TestWorkIsWithdrawnWhileASlowMethodRuns(t *testing.T) {
 			}
 			return sleep(ctx, 10*time.Second)
 		}
-		c, ctx := graintest.Start(t, 3, script.kinds()), t.Context()
+
+		c := graintest.Start(t, 3, script.kinds())
+		ctx := t.Context()
 		hand := GetHand(c, "a")
 		require.NoError(t, SetHandRing(ctx, hand, grains.In(time.Second)))
 		go func() { assert.NoError(t, hand.Do(ctx, "")) }()
@@ -105,15 +110,20 @@ func TestASlowMethodKeepsWhatOthersHaveStored(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 			}
+
 			assert.Zero(t, ran.of("Work own0"), "the method has lost its turn")
 			return nil
 		}
-		c, ctx := graintest.Start(t, 3, script.kinds()), t.Context()
+
+		c := graintest.Start(t, 3, script.kinds())
+		ctx := t.Context()
 		go func() { assert.NoError(t, GetHand(c, "a").Do(ctx, "")) }()
+
 		for i := range 10 {
 			time.Sleep(time.Second / 2)
 			require.NoError(t, GetHand(c, "a").Work(ctx, fmt.Sprint("other", i)))
 		}
+
 		time.Sleep(time.Minute)
 		for i := range 10 {
 			require.Equal(t, []int{1, 1}, []int{ran.of(fmt.Sprint("Work own", i)), ran.of(fmt.Sprint("Work other", i))}, i)
@@ -130,11 +140,13 @@ func TestABlockStoresACallAndCallsAGrainThatIsAlwaysBusy(t *testing.T) {
 		hand := GetHand(c, "a")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		go func() {
 			for sleep(ctx, 2900*time.Millisecond) == nil {
 				_ = hand.Hurry(ctx, "")
 			}
 		}()
+
 		time.Sleep(10 * time.Second)
 		store := func(ctx context.Context) error { return hand.Work(ctx, "once") }
 		call := func(ctx context.Context) error { return hand.Do(ctx, "") }
@@ -146,6 +158,7 @@ func TestABlockStoresACallAndCallsAGrainThatIsAlwaysBusy(t *testing.T) {
 				return order[1](ctx)
 			}))
 		}
+
 		cancel()
 		time.Sleep(time.Minute)
 		require.Equal(t, 2, ran.of("Work once"))
@@ -170,14 +183,19 @@ func TestRequestsAboutRemindersDoNotWaitForTheBacklog(t *testing.T) {
 		t.Run(each.String(), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				var ran tally
-				c, ctx := graintest.Start(t, 3, bodies{"Work": func(ctx context.Context, c Call) error {
+				c := graintest.Start(t, 3, bodies{"Work": func(ctx context.Context, c Call) error {
 					ran.add(c.What)
 					return sleep(ctx, each)
-				}}.kinds()), t.Context()
-				hand, began := GetHand(c, "a"), time.Now()
+				}}.kinds())
+
+				ctx := t.Context()
+				hand := GetHand(c, "a")
+				began := time.Now()
+
 				for i := range 40 {
 					require.NoError(t, hand.Work(ctx, fmt.Sprint(i)))
 				}
+
 				require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error { return hand.Work(ctx, "40") }))
 				time.Sleep(10 * time.Millisecond)
 				require.NoError(t, hand.Work(ctx, "withdrawn"))
@@ -190,6 +208,7 @@ func TestRequestsAboutRemindersDoNotWaitForTheBacklog(t *testing.T) {
 				for i := range 41 {
 					require.Equal(t, 1, ran.of(fmt.Sprint(i)), i)
 				}
+
 				require.Zero(t, ran.of("withdrawn"))
 				require.Zero(t, pending(t, c, "a"))
 			})
@@ -201,7 +220,7 @@ func TestRequestsAboutRemindersDoNotWaitForTheBacklog(t *testing.T) {
 func TestARequestThatNeedsTheTurnOvertakesTheBacklog(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var ran tally
-		c, ctx := graintest.Start(t, 1, bodies{
+		c := graintest.Start(t, 1, bodies{
 			"Do": func(ctx context.Context, c Call) (err error) {
 				for range 20 {
 					err = errors.Join(err, GetHand(c.Self, "a").Work(ctx, ""))
@@ -214,11 +233,14 @@ func TestARequestThatNeedsTheTurnOvertakesTheBacklog(t *testing.T) {
 					return errors.Join(SetHandRing(ctx, c.Self, grains.In(time.Hour)), sleep(ctx, 730*time.Millisecond))
 				})
 			},
-		}.kinds()), t.Context()
+		}.kinds())
+
+		ctx := t.Context()
 		require.NoError(t, GetHand(c, "desk").Do(ctx, ""))
 		time.Sleep(time.Second)
 		require.NoError(t, GetHand(c, "a").Hurry(ctx, ""))
 		require.Less(t, ran.of(""), 5)
+
 		time.Sleep(20 * time.Second)
 		require.Equal(t, 20, ran.of(""))
 	})
@@ -229,10 +251,12 @@ func TestALoopStoresMoreCallsThanAGrainHolds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				var ran tally
-				c, ctx := graintest.Start(t, 1, bodies{"Work": func(ctx context.Context, _ Call) error {
+				c := graintest.Start(t, 1, bodies{"Work": func(ctx context.Context, _ Call) error {
 					defer ran.add("")
 					return sleep(ctx, 300*time.Millisecond)
-				}}.kinds()), t.Context()
+				}}.kinds())
+
+				ctx := t.Context()
 				const calls = 40
 				store := func(ctx context.Context) error { return GetHand(c, "a").Work(ctx, strings.Repeat("x", 100<<10)) }
 				for i := range calls {
@@ -242,6 +266,7 @@ func TestALoopStoresMoreCallsThanAGrainHolds(t *testing.T) {
 						require.NoError(t, store(ctx), i)
 					}
 				}
+
 				time.Sleep(5 * time.Second)
 				require.Equal(t, calls, ran.of(""))
 				require.Zero(t, pending(t, c, "a"))
@@ -252,15 +277,19 @@ func TestALoopStoresMoreCallsThanAGrainHolds(t *testing.T) {
 
 func TestAFullGrainWithoutProgressRefusesCalls(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, slowWork(new(tally)).kinds()), t.Context()
-		hand, large := GetHand(c, "a"), strings.Repeat("x", 600<<10)
+		c := graintest.Start(t, 1, slowWork(new(tally)).kinds())
+		ctx := t.Context()
+		hand := GetHand(c, "a")
+		large := strings.Repeat("x", 600<<10)
 		require.NoError(t, hand.Work(ctx, "slow"))
 		time.Sleep(2 * time.Second)
 		require.NoError(t, hand.Work(ctx, large))
+
 		began := time.Now()
 		for range 3 {
 			require.ErrorIs(t, hand.Work(ctx, large), grains.ErrOverloaded)
 		}
+
 		require.Less(t, time.Since(began), 6*time.Second, "only the first call waits")
 		require.Equal(t, 2, pending(t, c, "a"))
 	})

@@ -82,8 +82,11 @@ func TestMovingWorkGetsTimeToFinish(t *testing.T) {
 			silos          int
 			before, during func(*testing.T, *graintest.Cluster)
 		}{
-			"a silo stops":           {3, nil, func(t *testing.T, c *graintest.Cluster) { stopAsRunDoes(t, c, 1) }},
-			"the only silo restarts": {1, nil, func(t *testing.T, c *graintest.Cluster) { stopAsRunDoes(t, c, 0); c.Restart(0) }},
+			"a silo stops": {3, nil, func(t *testing.T, c *graintest.Cluster) { stopAsRunDoes(t, c, 1) }},
+			"the only silo restarts": {1, nil, func(t *testing.T, c *graintest.Cluster) {
+				stopAsRunDoes(t, c, 0)
+				c.Restart(0)
+			}},
 			"a silo joins": {
 				3, func(t *testing.T, c *graintest.Cluster) { stopAsRunDoes(t, c, 1) }, func(_ *testing.T, c *graintest.Cluster) { c.Restart(1) },
 			},
@@ -97,18 +100,23 @@ func TestMovingWorkGetsTimeToFinish(t *testing.T) {
 						if err == nil {
 							ended.add(key)
 						}
+
 						return err
 					})
+
 					c := graintest.Start(t, move.silos, kinds)
 					if move.before != nil {
 						move.before(t, c)
 					}
+
 					for i := range 16 {
 						require.NoError(t, start(t.Context(), c, fmt.Sprint(i)))
 					}
+
 					time.Sleep(time.Second)
 					move.during(t, c)
 					time.Sleep(20 * time.Second)
+
 					for i := range 16 {
 						runs := began.of(fmt.Sprint(i))
 						require.Equal(t, runs, ended.of(fmt.Sprint(i)), "a run for key %d was cut off", i)
@@ -135,16 +143,20 @@ func TestLongWorkDoesNotKeepASiloFromLeaving(t *testing.T) {
 					if err == nil {
 						ended.add(key)
 					}
+
 					return err
 				})
+
 				c := graintest.Start(t, 3, kinds)
 				for _, key := range hands {
 					require.NoError(t, start(t.Context(), c, key))
 				}
+
 				time.Sleep(time.Second)
 				began := time.Now()
 				stopAsRunDoes(t, c, 1)
 				require.Less(t, time.Since(began), 15*time.Second)
+
 				time.Sleep(max(30*time.Second, time.Until(quick)+36*time.Second)) // work that began just before quick is slow too
 				for _, key := range hands {
 					require.Positive(t, ended.of(key), key)
@@ -161,14 +173,17 @@ func TestAMovingRunBeginsNoFurtherCall(t *testing.T) {
 			began.add(*key)
 			return sleep(ctx, 8*time.Second)
 		}
+
 		saga := txn.Saga("buy", txn.Call(call, nil).Named("first"), txn.Call(call, nil).Named("second"))
 		c := graintest.Start(t, 3, kindsOf(saga))
 		for _, key := range hands {
 			require.NoError(t, saga.At(c, key).Start(t.Context(), key))
 		}
+
 		time.Sleep(time.Second)
 		stopAsRunDoes(t, c, 1)
 		time.Sleep(15 * time.Second)
+
 		for _, key := range hands {
 			requirePhase(t, saga.At(c, key), txn.Completed)
 			require.Equal(t, 2, began.of(key), key)
@@ -193,12 +208,15 @@ func TestATickOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 		inBlock  bool
 		fault    func(*graintest.Cluster)
 	}{
-		"a crash":                {grains.In(time.Second), time.Minute, false, kill},
-		"a recurring reminder":   {grains.Each(time.Second), time.Minute, false, kill},
-		"a short deadline":       {grains.In(time.Second), time.Second, false, kill},
-		"a transaction":          {grains.In(time.Second), time.Second, true, kill},
-		"the silo falls silent":  {grains.In(time.Second), time.Second, false, func(c *graintest.Cluster) { c.Partition(1) }},
-		"the silo is back again": {grains.In(time.Second), time.Minute, false, func(c *graintest.Cluster) { c.Kill(1); c.Restart(1) }},
+		"a crash":               {grains.In(time.Second), time.Minute, false, kill},
+		"a recurring reminder":  {grains.Each(time.Second), time.Minute, false, kill},
+		"a short deadline":      {grains.In(time.Second), time.Second, false, kill},
+		"a transaction":         {grains.In(time.Second), time.Second, true, kill},
+		"the silo falls silent": {grains.In(time.Second), time.Second, false, func(c *graintest.Cluster) { c.Partition(1) }},
+		"the silo is back again": {grains.In(time.Second), time.Minute, false, func(c *graintest.Cluster) {
+			c.Kill(1)
+			c.Restart(1)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -217,18 +235,22 @@ func TestATickOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 						ticks <- c.Tick
 						short, cancel := context.WithTimeout(ctx, test.patience)
 						defer cancel()
+
 						do := func(ctx context.Context) error { return GetHand(c.Self, far).Do(ctx, "") }
 						if test.inBlock {
 							err = txn.Atomic(short, c.Self, do)
 						} else {
 							err = do(short)
 						}
+
 						if err != nil {
 							return fmt.Errorf("ringing: %w", err)
 						}
+
 						return ClearHandRing(ctx, c.Self)
 					},
 				}.kinds())
+
 				near := handAt(c, 0)
 				far = handAt(c, 1)
 				require.NoError(t, SetHandRing(t.Context(), GetHand(c, near), test.schedule))
@@ -238,6 +260,7 @@ func TestATickOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 				require.Empty(t, letters(t, c.Silo(0)))
 				require.Zero(t, pending(t, c.Silo(0), near))
 				require.Equal(t, 2, calls.of(""))
+
 				for first := <-ticks; len(ticks) > 0; {
 					require.Equal(t, first, <-ticks)
 				}
@@ -259,6 +282,7 @@ func TestAnEventOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 				var far Hand
 				var ran tally
 				called := make(chan struct{})
+
 				office := &inbox.Office{Name: "outage in " + name, Receive: func(ctx context.Context, _, _ string) error {
 					ran.add("event")
 					ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
@@ -266,6 +290,7 @@ func TestAnEventOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 					return far.Do(ctx, "")
 				}}
 				t.Cleanup(office.Open())
+
 				c := graintest.Start(t, 3, append(inbox.Grains(), bodies{"Do": func(context.Context, Call) error {
 					if ran.add("call") == 1 {
 						close(called)
@@ -273,6 +298,7 @@ func TestAnEventOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 					}
 					return nil
 				}}.kinds()...))
+
 				far = GetHand(c.Silo(0), handAt(c, 1))
 				near := office.Key("")
 				for onFirst := false; !onFirst; {
@@ -280,6 +306,7 @@ func TestAnEventOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 					m, _ := c.View().Owner(inbox.GetWorker(c, near).GrainID())
 					onFirst = m.Addr == c.Silo(0).Addr()
 				}
+
 				require.NoError(t, inbox.Jobs.At(c, near).Publish(t.Context(), "")) // it has three tries
 				<-called
 				test.fault(c)
@@ -316,15 +343,18 @@ func TestOtherFailuresOfCallsUseATry(t *testing.T) {
 					defer cancel()
 					return GetHand(c.Self, far).Do(ctx, "")
 				}}.kinds())
+
 				far = handAt(c, 1)
 				require.NoError(t, SetHandRing(t.Context(), GetHand(c, handAt(c, 0)), grains.In(time.Second)))
 				time.Sleep(test.repeatedFor + 15*time.Second)
 				require.Len(t, letters(t, c.Silo(0)), 1)
+
 				first := <-rung
 				last := first
 				for len(rung) > 0 {
 					last = <-rung
 				}
+
 				require.Equal(t, test.repeatedFor, last.Sub(first).Truncate(time.Minute))
 				require.Equal(t, test.repeatedFor > 0, last.After(first))
 			})

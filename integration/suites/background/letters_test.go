@@ -44,20 +44,23 @@ func TestDeadLettersAreListedRetriedAndDropped(t *testing.T) {
 			done.add(c.Self.Key() + c.What)
 			return nil
 		}
-		c, ctx := graintest.Start(t, 3, bodies{"Do": toAll(Hand.Hurry), "Hurry": work, "Ring": work}.kinds()), t.Context()
+		c := graintest.Start(t, 3, bodies{"Do": toAll(Hand.Hurry), "Hurry": work, "Ring": work}.kinds())
+		ctx := t.Context()
 		require.NoError(t, GetHand(c, "desk").Do(ctx, "!"))
 		require.NoError(t, SetHandRing(ctx, GetHand(c, "bell"), grains.In(time.Second)))
 		time.Sleep(5 * time.Second)
 		dead := letters(t, c.Silo(0))
 		require.Len(t, dead, len(hands)+1)
-		require.Equal(t, []string{"tick", "chores.Hand", "bell", "Ring", "it is broken"}, []string{dead[0].Source, dead[0].Kind, dead[0].Key, dead[0].Method, dead[0].Error})
+		require.Equal(t, []string{"tick", "chores.Hand", "bell", "Ring", "it is broken"},
+			[]string{dead[0].Source, dead[0].Kind, dead[0].Key, dead[0].Method, dead[0].Error})
 
 		var paged []silo.DeadLetter
 		for q := (silo.DeadLetterQuery{Source: "call", Limit: 3}); len(paged) == 0 || q.After != ""; {
 			page, err := c.Silo(1).DeadLetters(ctx, q)
 			require.NoError(t, err)
 			require.Equal(t, len(hands), page.Total)
-			paged, q.After = append(paged, page.Letters...), page.Next
+			paged = append(paged, page.Letters...)
+			q.After = page.Next
 		}
 		require.Equal(t, dead[1:], paged)
 
@@ -101,23 +104,30 @@ func TestWorkThatFailsIsReported(t *testing.T) {
 			}
 			return errBroken
 		}
+
 		slow := func(ctx context.Context, _ Call) error { return sleep(ctx, 40*time.Second) }
-		c, ctx := graintest.Start(t, 3, bodies{"Do": toAll(Hand.Hurry), "Hurry": slow, "Work": fail, "Ring": fail}.kinds()), t.Context()
+		c := graintest.Start(t, 3, bodies{"Do": toAll(Hand.Hurry), "Hurry": slow, "Work": fail, "Ring": fail}.kinds())
+		ctx := t.Context()
 		troubles := func() (all []string) {
 			r, err := c.Inspect(ctx, cluster.Inspection{})
 			require.NoError(t, err)
+
 			for _, t := range r.Troubles {
 				all = append(all, fmt.Sprint(t.Area, ": ", t.Name, " ", t.Count))
 			}
+
 			return all
 		}
+
 		for range 2 { // the second call of each hand waits for its turn, which is no trouble
 			require.NoError(t, GetHand(c, "desk").Do(ctx, ""))
 		}
+
 		for _, key := range []string{"x", "y"} {
 			require.NoError(t, GetHand(c, key).Work(ctx, ""))
 			require.NoError(t, SetHandRing(ctx, GetHand(c, key), grains.In(time.Second)))
 		}
+
 		time.Sleep(39 * time.Second)
 		require.ElementsMatch(t, []string{"durable call: chores.Hand.Work 2", "dead letter: chores.Hand.Ring 2"}, troubles())
 		mended.Store(true)
@@ -132,33 +142,46 @@ type counting struct {
 	said *tally
 }
 
-func (counting) Enabled(context.Context, slog.Level) bool        { return true }
-func (c counting) WithAttrs([]slog.Attr) slog.Handler            { return c }
-func (c counting) WithGroup(string) slog.Handler                 { return c }
-func (c counting) Handle(_ context.Context, r slog.Record) error { c.said.add(r.Message); return nil }
+func (counting) Enabled(context.Context, slog.Level) bool { return true }
+func (c counting) WithAttrs([]slog.Attr) slog.Handler     { return c }
+func (c counting) WithGroup(string) slog.Handler          { return c }
+func (c counting) Handle(_ context.Context, r slog.Record) error {
+	c.said.add(r.Message)
+	return nil
+}
 
 func TestTheLogNamesTheWorkThatFails(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var said tally
 		fail := func(context.Context, Call) error { return errBroken }
+
 		// A real saga fails here only if it cannot store its record.
 		type run struct{ grains.Implements[any] }
 		advance := &wire.Method[string, struct{}]{
 			Number: 1, Name: "Advance", Traits: wire.Traits{Durable: true}, Args: wire.StringCodec[string](), Result: wire.EmptyCodec,
 			Do: func(context.Context, any, string) (struct{}, error) { return struct{}{}, errBroken },
 		}
+
 		saga := wire.NewKind(txn.SagaPrefix+"order", wire.KindOptions{}, func(*wire.Grain) *run { return new(run) }, advance)
 		s, err := silo.Start(t.Context(), silo.Config{
-			Grains: append(bodies{"Hurry": fail, "Ring": fail}.kinds(), saga), Advertise: "a:1", Join: "a:1", Network: silo.NewNetwork(), Logger: slog.New(counting{said: &said}),
+			Grains: append(bodies{"Hurry": fail, "Ring": fail}.kinds(), saga), Advertise: "a:1",
+			Join: "a:1", Network: silo.NewNetwork(), Logger: slog.New(counting{said: &said}),
 		})
 		require.NoError(t, err)
 		defer s.Stop(t.Context())
+
 		require.NoError(t, GetHand(s, "a").Hurry(t.Context(), ""))
 		require.NoError(t, SetHandRing(t.Context(), GetHand(s, "b"), grains.In(time.Second)))
 		require.NoError(t, wire.Post(t.Context(), wire.NewRef(s, txn.SagaPrefix+"order", "1"), advance, ""))
 		time.Sleep(5 * time.Second)
+
 		const dead = ", and its work is a dead letter now: see siloctl dead-letters"
-		for _, message := range []string{"a durable call failed", "a durable call failed" + dead, "a reminder's tick failed" + dead, "a try to go on with a saga failed"} {
+		for _, message := range []string{
+			"a durable call failed",
+			"a durable call failed" + dead,
+			"a reminder's tick failed" + dead,
+			"a try to go on with a saga failed",
+		} {
 			require.NotZero(t, said.of(message), message)
 		}
 	})
@@ -177,10 +200,14 @@ func TestARetryWaitsForItsTurnAndMayBeDropped(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var tries tally
 		c := graintest.Start(t, 1, bodies{
-			"Ring": func(context.Context, Call) error { tries.add(""); return errBroken },
-			"Do":   func(ctx context.Context, _ Call) error { return sleep(ctx, 5*time.Second) },
+			"Ring": func(context.Context, Call) error {
+				tries.add("")
+				return errBroken
+			},
+			"Do": func(ctx context.Context, _ Call) error { return sleep(ctx, 5*time.Second) },
 		}.kinds())
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "a"), grains.In(time.Second)))
+
 		time.Sleep(2 * time.Second)
 		go GetHand(c, "a").Do(t.Context(), "")
 		time.Sleep(time.Second)
@@ -189,6 +216,7 @@ func TestARetryWaitsForItsTurnAndMayBeDropped(t *testing.T) {
 		time.Sleep(time.Second)
 		require.True(t, letters(t, c.Silo(0))[0].Retrying)
 		require.NoError(t, c.Silo(0).DropDeadLetters(t.Context(), id))
+
 		time.Sleep(5 * time.Second)
 		require.Equal(t, 1, tries.of(""))
 	})
@@ -197,13 +225,18 @@ func TestARetryWaitsForItsTurnAndMayBeDropped(t *testing.T) {
 func TestTriesAreCountedAcrossRestarts(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var tries tally
-		c := graintest.Start(t, 1, bodies{"Ring": func(context.Context, Call) error { tries.add(""); return errBroken }}.kinds())
+		c := graintest.Start(t, 1, bodies{"Ring": func(context.Context, Call) error {
+			tries.add("")
+			return errBroken
+		}}.kinds())
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "a"), grains.In(time.Second).Retry(3, time.Hour)))
+
 		for range 3 {
 			time.Sleep(5 * time.Second)
 			c.Kill(0)
 			c.Restart(0)
 		}
+
 		time.Sleep(5 * time.Second)
 		require.Equal(t, 3, tries.of(""))
 		require.Len(t, letters(t, c.Silo(0)), 1)
@@ -215,7 +248,11 @@ func TestAGrainThatCannotActivateHoldsUpOnlyItself(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var broken atomic.Bool
 		var done tally
-		work := func(_ context.Context, c Call) error { done.add(c.Method); return nil }
+		work := func(_ context.Context, c Call) error {
+			done.add(c.Method)
+			return nil
+		}
+
 		c := graintest.Start(t, 3, bodies{
 			"Hurry": work, "Ring": work,
 			"Do": func(ctx context.Context, c Call) error {
@@ -234,14 +271,17 @@ func TestAGrainThatCannotActivateHoldsUpOnlyItself(t *testing.T) {
 		}.kinds())
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "a"), grains.In(time.Second)))
 		require.NoError(t, GetHand(c, "a").Do(t.Context(), "leave"))
+
 		broken.Store(true)
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), ""))
 		time.Sleep(10 * time.Second)
 		require.Equal(t, 4, done.of("Hurry"))
+
 		dead := letters(t, c.Silo(0))
 		require.Len(t, dead, 4)
 		require.Contains(t, dead[0].Error, "it is broken")
 		require.Zero(t, pending(t, c, "desk"))
+
 		broken.Store(false)
 		time.Sleep(10 * time.Second)
 		require.Equal(t, 1, done.of("Ring"))
@@ -251,8 +291,12 @@ func TestAGrainThatCannotActivateHoldsUpOnlyItself(t *testing.T) {
 func TestAReminderThatAlwaysFailsHasFewLetters(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var missed atomic.Int64
-		c := graintest.Start(t, 1, bodies{"Ring": func(_ context.Context, c Call) error { missed.Store(c.Tick.Missed); return errBroken }}.kinds())
+		c := graintest.Start(t, 1, bodies{"Ring": func(_ context.Context, c Call) error {
+			missed.Store(c.Tick.Missed)
+			return errBroken
+		}}.kinds())
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "a"), grains.Each(time.Second)))
+
 		time.Sleep(110*time.Second + time.Second/2)
 		require.Len(t, letters(t, c.Silo(0)), 100)
 		require.EqualValues(t, 9, missed.Load(), "the ticks that have no letter")
@@ -268,6 +312,7 @@ func TestDeadLettersAreBounded(t *testing.T) {
 			require.NoError(t, GetHand(c, strings.Repeat("k", i+1)).Hurry(t.Context(), strings.Repeat("x", 1<<20)))
 			time.Sleep(time.Second)
 		}
+
 		last := strings.Repeat("k", 33)
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "bell"), grains.In(time.Second)))
 		time.Sleep(10 * time.Second)
@@ -275,6 +320,7 @@ func TestDeadLettersAreBounded(t *testing.T) {
 		require.Len(t, dead, 32+1)
 		require.Equal(t, 1, pending(t, c, last))
 		require.NoError(t, c.Silo(0).DropDeadLetters(t.Context(), dead[0].ID))
+
 		time.Sleep(30 * time.Second)
 		require.Zero(t, pending(t, c, last))
 		require.Equal(t, last, letters(t, c.Silo(0))[32].Key)
@@ -283,32 +329,41 @@ func TestDeadLettersAreBounded(t *testing.T) {
 
 func TestDeadLettersAreInABackup(t *testing.T) {
 	t.Parallel()
-	root, ctx, quiet := t.TempDir(), t.Context(), slog.New(slog.DiscardHandler)
+
+	root := t.TempDir()
+	ctx := t.Context()
+	quiet := slog.New(slog.DiscardHandler)
 	start := func(dir string, body Script) (*silo.Silo, *silo.Network) {
 		network := silo.NewNetwork()
 		s, err := silo.Start(ctx, silo.Config{
-			Grains: bodies{"Ring": body}.kinds(), Advertise: "a:1", Join: "a:1", Network: network, DataDir: filepath.Join(root, dir), Logger: quiet, Lease: 10 * time.Second,
+			Grains: bodies{"Ring": body}.kinds(), Advertise: "a:1", Join: "a:1", Network: network,
+			DataDir: filepath.Join(root, dir), Logger: quiet, Lease: 10 * time.Second,
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = s.Stop(context.Background()) })
+
 		return s, network
 	}
+
 	await := func(s *silo.Silo, n int) {
 		require.Eventually(t, func() bool {
 			page, err := s.DeadLetters(ctx, silo.DeadLetterQuery{})
 			return err == nil && page.Total == n
 		}, time.Minute, 10*time.Millisecond)
 	}
+
 	s, network := start("first", func(context.Context, Call) error { return errBroken })
 	for i, key := range hands[:3] {
 		require.NoError(t, SetHandRing(ctx, GetHand(s, key), grains.In(time.Millisecond)))
 		await(s, i+1)
 	}
+
 	dead := letters(t, s)
 	require.NoError(t, s.DropDeadLetters(ctx, dead[0].ID)) // its record is the first
 	operator, err := cluster.Operate(ctx, cluster.Config{Silos: "a:1", Listen: "operator:1", Network: network.Messages, Logger: quiet}, "")
 	require.NoError(t, err)
 	defer operator.Close()
+
 	_, err = operator.Backup(ctx, filepath.Join(root, "backup"), cluster.BackupOptions{})
 	require.NoError(t, err)
 	_, err = cluster.RestoreBackup(filepath.Join(root, "backup"), filepath.Join(root, "second"))

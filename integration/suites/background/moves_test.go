@@ -27,17 +27,21 @@ func TestWorkThatEndsDuringAMoveIsNotRepeated(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			return nil
 		}}.kinds())
+
 		for i := range 3 {
 			for _, key := range hands {
 				require.NoError(t, SetHandRing(t.Context(), GetHand(c, key), grains.In(time.Second)))
 			}
+
 			time.Sleep(2 * time.Second)
 			require.NoError(t, c.Stop(t.Context(), i))
 			time.Sleep(10 * time.Second)
+
 			for _, key := range hands {
 				require.Equal(t, i+1, began.of(key), key)
 				require.Zero(t, pending(t, c, key))
 			}
+
 			c.Restart(i)
 			c.Settle()
 		}
@@ -65,8 +69,10 @@ func TestWorkThatSucceedsAfterAllLeavesNoLetter(t *testing.T) {
 						close(last)
 						time.Sleep(time.Second)
 					}
+
 					return errBroken
 				}
+
 				c := graintest.Start(t, 1, bodies{
 					"Ring": work, "Hurry": work,
 					"Do": func(ctx context.Context, _ Call) error { return sleep(ctx, time.Hour) },
@@ -76,6 +82,7 @@ func TestWorkThatSucceedsAfterAllLeavesNoLetter(t *testing.T) {
 				go GetHand(c.Silo(0), "a").Do(t.Context(), "") // it is killed
 				time.Sleep(1500 * time.Millisecond)
 				require.Len(t, letters(t, c.Silo(0)), 1)
+
 				c.Kill(0)
 				c.Restart(0)
 				time.Sleep(10 * time.Second)
@@ -110,6 +117,7 @@ func TestATryThatIsWithdrawnLeavesTheLetter(t *testing.T) {
 			},
 		}.kinds())
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "a"), grains.In(time.Second)))
+
 		<-last
 		go GetHand(c.Silo(0), "a").Do(t.Context(), "") // it is killed
 		time.Sleep(1500 * time.Millisecond)
@@ -127,17 +135,20 @@ func TestAnotherTryIsForTheSameTickAfterARestart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ticks := make(chan grains.Tick, 100)
 		c := graintest.Start(t, 1, bodies{"Ring": func(_ context.Context, c Call) error {
-			if ticks <- c.Tick; c.Tick.Try == 0 {
+			ticks <- c.Tick
+			if c.Tick.Try == 0 {
 				return errBroken
 			}
 			return nil
 		}}.kinds())
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "a"), grains.Each(10*time.Second).Retry(5, time.Hour)))
+
 		c.Kill(0)
 		time.Sleep(31 * time.Second)
 		c.Restart(0)
 		first := <-ticks
 		require.GreaterOrEqual(t, first.Missed, int64(2))
+
 		time.Sleep(2 * time.Second)
 		c.Kill(0)
 		c.Restart(0)
@@ -160,33 +171,43 @@ func moveByLoad(t *testing.T, action bool) {
 			variable.RegisterKindBy(dueDates, wire.UintCodec[uint64]()), rule.Kind())
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: kinds, BalanceEvery: time.Second})
 		time.Sleep(6 * time.Second)
-		table, next := c.View(), 0
+		table := c.View()
+
+		next := 0
 		find := func(fits func(grains.ID) bool) Hand {
 			for next++; !fits(GetHand(c, fmt.Sprint(next)).GrainID()); next++ {
 			}
 			return GetHand(c, fmt.Sprint(next))
 		}
+
 		var callers sync.WaitGroup
 		for range 3 {
-			hot := find(func(id grains.ID) bool { m, _ := table.Owner(id); return m.Addr == table.Living()[0].Addr })
+			hot := find(func(id grains.ID) bool {
+				m, _ := table.Owner(id)
+				return m.Addr == table.Living()[0].Addr
+			})
+
 			if slot := table.Slot(hot.GrainID()); action {
 				key := find(func(id grains.ID) bool { return table.Slot(wire.NewID(rule.Kind().Name(), id.Key())) == slot }).GrainID().Key()
 				setDue(t, c, 1, key)
 			} else {
 				require.NoError(t, find(func(id grains.ID) bool { return table.Slot(id) == slot }).Hurry(t.Context(), ""))
 			}
+
 			callers.Go(func() {
 				for i := range 12_000 {
 					began := time.Now()
 					if !assert.NoError(t, hot.Do(t.Context(), "")) || !assert.Less(t, time.Since(began), time.Second) {
 						return
 					}
+
 					if i%10 == 0 {
 						time.Sleep(5 * time.Millisecond)
 					}
 				}
 			})
 		}
+
 		callers.Wait()
 		c.Advance(2 * time.Minute)
 	})

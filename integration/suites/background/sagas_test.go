@@ -32,8 +32,11 @@ func TestAStepThatRunsOutOfTimeHasFailed(t *testing.T) {
 		do    txn.Action[string]
 		tries int
 	}{
-		"it waits":            {func(ctx context.Context, _ grains.Caller, _ *string) error { return sleep(ctx, time.Hour) }, 3},
-		"it succeeds late":    {func(context.Context, grains.Caller, *string) error { time.Sleep(3 * time.Second); return nil }, 3},
+		"it waits": {func(ctx context.Context, _ grains.Caller, _ *string) error { return sleep(ctx, time.Hour) }, 3},
+		"it succeeds late": {func(context.Context, grains.Caller, *string) error {
+			time.Sleep(3 * time.Second)
+			return nil
+		}, 3},
 		"its grain is slow":   {func(ctx context.Context, c grains.Caller, key *string) error { return GetHand(c, *key).Do(ctx, "") }, 3},
 		"its own time is up":  {func(context.Context, grains.Caller, *string) error { return lapsed }, 3},
 		"that error is final": {func(context.Context, grains.Caller, *string) error { return txn.Final(lapsed) }, 1},
@@ -45,11 +48,13 @@ func TestAStepThatRunsOutOfTimeHasFailed(t *testing.T) {
 					tries.add(*key)
 					return test.do(ctx, c, key)
 				}
+
 				saga := txn.Saga("buy", txn.Step(price, nil).Named("price").Retry(3, time.Second).Timeout(2*time.Second))
 				c := graintest.Start(t, 2, kindsOf(saga))
 				for _, key := range hands {
 					require.NoError(t, saga.At(c, key).Start(t.Context(), key))
 				}
+
 				time.Sleep(15 * time.Second)
 				for _, key := range hands {
 					requirePhase(t, saga.At(c, key), txn.Compensated)
@@ -68,6 +73,7 @@ func TestAStepWithoutRetryOutlivesAFewTimeouts(t *testing.T) {
 			}
 			return nil
 		}
+
 		saga := txn.Saga("buy", txn.Step(price, nil).Named("price").Timeout(time.Second))
 		c := graintest.Start(t, 1, kindsOf(saga))
 		require.NoError(t, saga.At(c, "four").Start(t.Context(), "1234"))
@@ -96,17 +102,21 @@ func TestAStepWithoutRetryCountsItsTimeoutsAlone(t *testing.T) {
 			case 'e':
 				return errBroken
 			}
+
 			return nil
 		}
+
 		saga := txn.Saga("buy", txn.Step(price, nil).Named("price").Timeout(time.Second))
 		c := graintest.Start(t, 1, kindsOf(saga))
 		want := map[string]txn.Phase{
 			"oooo": txn.Completed, "c": txn.Completed, "ppppt": txn.Completed, "ppppo": txn.Completed,
 			"ooooo": txn.Compensated, "otcto": txn.Compensated, "te": txn.Compensated,
 		}
+
 		for script := range want {
 			require.NoError(t, saga.At(c, script).Start(t.Context(), script))
 		}
+
 		time.Sleep(40 * time.Second)
 		for script, phase := range want {
 			requirePhase(t, saga.At(c, script), phase)
@@ -124,20 +134,24 @@ func TestATickDuringACallComesAgainLater(t *testing.T) {
 			}
 			return nil
 		}
+
 		count := func(ctx context.Context, call wire.CallInfo, next func(context.Context) error) error {
 			ticks.add(call.Method + " began")
 			err := next(ctx)
 			ticks.add(fmt.Sprint(call.Method, " returned ", err))
 			return err
 		}
+
 		saga := txn.Saga("buy", txn.Call(ask, nil).Named("ask").Timeout(2*time.Hour))
 		c := graintest.StartWith(t, graintest.Config{Grains: kindsOf(saga), Incoming: []grains.Interceptor{count}})
 		run := saga.At(c, "a")
 		require.NoError(t, run.Start(t.Context(), ""))
+
 		for range 3 {
 			time.Sleep(time.Second)
 			require.NoError(t, run.Resume(t.Context()))
 		}
+
 		time.Sleep(5 * time.Second)
 		require.Equal(t, 1, ticks.of("Advance began")-ticks.of("Advance returned <nil>"))
 		c.Kill(0)
@@ -155,6 +169,7 @@ func TestACallOfASagaMayTakeDays(t *testing.T) {
 			tries.add("")
 			return sleep(ctx, 30*time.Hour)
 		}
+
 		saga := txn.Saga("buy", txn.Call(wait, nil).Named("wait").Timeout(48*time.Hour))
 		c := graintest.Start(t, 1, kindsOf(saga))
 		require.NoError(t, saga.At(c, "a").Start(t.Context(), ""))
@@ -173,12 +188,14 @@ func TestRunsThatWaitHoldUpNoOther(t *testing.T) {
 			}
 			return sleep(ctx, time.Hour)
 		}
+
 		undo := func(context.Context, grains.Caller, *string) error { return nil }
 		saga := txn.Saga("buy", txn.Call(ask, undo).Named("ask").Timeout(time.Hour))
 		c := graintest.StartWith(t, graintest.Config{Calls: 1000, Grains: kindsOf(saga)})
 		for i := range 4100 {
 			require.NoError(t, saga.At(c.Silo(0), fmt.Sprint(i)).Start(t.Context(), ""))
 		}
+
 		require.NoError(t, saga.At(c, "0").Resume(t.Context())) // the Cancel replaces a reminder whose tick has ended
 		time.Sleep(200 * time.Millisecond)
 		require.NoError(t, saga.At(c, "0").Cancel(t.Context()))

@@ -42,9 +42,11 @@ type tally struct {
 func (t *tally) add(name string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.n == nil {
 		t.n = map[string]int{}
 	}
+
 	t.n[name]++
 	return t.n[name]
 }
@@ -98,13 +100,16 @@ func TestAMethodMayTakeHours(t *testing.T) {
 			began.add(c.Self.Key())
 			return sleep(ctx, 2*time.Hour)
 		}
+
 		c := graintest.Start(t, 3, bodies{"Do": toAll(Hand.Work), "Work": slow, "Ring": slow}.kinds())
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), ""))
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "bell"), grains.In(time.Second)))
 		c.Advance(2*time.Hour + time.Minute)
+
 		for _, key := range append([]string{"bell"}, hands...) {
 			require.Equal(t, 1, began.of(key), key)
 		}
+
 		require.Zero(t, pending(t, c, "desk")+pending(t, c, "bell"))
 		require.Empty(t, letters(t, c.Silo(0)))
 	})
@@ -121,22 +126,27 @@ func TestEachTryHasItsTimeoutAndCounts(t *testing.T) {
 				<-ctx.Done()
 				assert.Equal(t, timeout, time.Since(began))
 				assert.Equal(t, timeout, end.Sub(began))
+
 				tries.add(c.Self.Key() + c.What)
 				return ctx.Err()
 			}
 		}
+
 		c := graintest.Start(t, 3, bodies{"Do": toAll(Hand.Hurry), "Hurry": hang(2 * time.Minute), "Chime": hang(10 * time.Second)}.kinds())
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), "1"))
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), "2"))
 		require.NoError(t, SetHandChime(t.Context(), GetHand(c, "bell"), grains.In(time.Second)))
 		c.Advance(15 * time.Minute)
+
 		for _, key := range hands {
 			require.Equal(t, []int{3, 3}, []int{tries.of(key + "1"), tries.of(key + "2")}, key)
 		}
+
 		require.Equal(t, 2, tries.of("bell"))
 		require.Zero(t, pending(t, c, "desk")+pending(t, c, "bell"))
 		dead := letters(t, c.Silo(1))
 		require.Len(t, dead, 2*len(hands)+1)
+
 		for _, l := range dead {
 			require.Contains(t, l.Error, "deadline exceeded")
 			require.Contains(t, l.Error, "raise that with //grain:timeout")
@@ -152,10 +162,12 @@ func TestWaitingForTheTurnIsNoTroubleOnAnySilo(t *testing.T) {
 		for range 2 {
 			require.NoError(t, GetHand(c, "desk").Do(t.Context(), ""))
 		}
+
 		c.Advance(170 * time.Second)
 		r, err := c.Inspect(t.Context(), cluster.Inspection{})
 		require.NoError(t, err)
 		require.Empty(t, r.Troubles)
+
 		c.Advance(4 * time.Minute)
 		require.Zero(t, pending(t, c, "desk"))
 	})
@@ -170,9 +182,11 @@ func TestAMethodThatIgnoresItsTimeoutHasFailed(t *testing.T) {
 			return errors.New("too late to be heard")
 		}}.kinds())
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), ""))
+
 		c.Advance(15 * time.Minute)
 		dead := letters(t, c.Silo(0))
 		require.Len(t, dead, len(hands))
+
 		for _, l := range dead {
 			require.Equal(t, 3, tries.of(l.Key))
 			require.Contains(t, l.Error, "has not answered within the timeout of 2m0s")
@@ -190,18 +204,22 @@ func TestALostReplyIsNoticedAndRepeatsNothing(t *testing.T) {
 			return nil
 		}}.kinds())
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), ""))
+
 		time.Sleep(20 * time.Second)
 		for i := range 3 {
 			c.Drop(i, (i+1)%3)
 			c.Drop((i+1)%3, i)
 		}
+
 		close(replies)
 		time.Sleep(50 * time.Millisecond)
 		c.Heal()
 		time.Sleep(time.Second)
 		require.Positive(t, pending(t, c, "desk"), "no reply was lost")
+
 		time.Sleep(45 * time.Second)
 		require.Zero(t, pending(t, c, "desk"))
+
 		for _, key := range hands {
 			require.Equal(t, 1, began.of(key), key)
 		}
@@ -215,16 +233,21 @@ func TestAGrainMakesMoreCallsThanItMayKeep(t *testing.T) {
 		var done tally
 		made := make(chan error, 1)
 		c := graintest.Start(t, 1, bodies{
-			"Work": func(context.Context, Call) error { done.add(""); return nil },
+			"Work": func(context.Context, Call) error {
+				done.add("")
+				return nil
+			},
 			"Do": func(ctx context.Context, c Call) (err error) {
 				for i := 0; i < n && err == nil; i++ {
 					err = GetHand(c.Self, fmt.Sprint(i)).Work(ctx, "")
 					time.Sleep(time.Millisecond)
 				}
+
 				made <- err
 				return sleep(ctx, time.Hour)
 			},
 		}.kinds())
+
 		go GetHand(c, "desk").Do(t.Context(), "") // it is killed
 		require.NoError(t, <-made)
 		time.Sleep(6 * time.Second)
@@ -241,7 +264,11 @@ func TestCallsThatWaitLeaveRoomAtTheirGrain(t *testing.T) {
 		var done tally
 		free := make(chan struct{})
 		c := graintest.StartWith(t, graintest.Config{Queue: 100, Grains: bodies{
-			"Work": func(context.Context, Call) error { <-free; done.add(""); return nil },
+			"Work": func(context.Context, Call) error {
+				<-free
+				done.add("")
+				return nil
+			},
 			"Do": func(ctx context.Context, c Call) (err error) {
 				for i := 0; i < n && err == nil && c.What == "order"; i++ {
 					err = GetHand(c.Self, "slow").Work(ctx, "")
@@ -250,6 +277,7 @@ func TestCallsThatWaitLeaveRoomAtTheirGrain(t *testing.T) {
 			},
 		}.kinds()})
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), "order"))
+
 		time.Sleep(10 * time.Second)
 		time.AfterFunc(time.Second, func() { close(free) })
 		require.NoError(t, GetHand(c, "slow").Do(t.Context(), ""))
@@ -270,10 +298,12 @@ func TestSlowMethodsLeaveRoomAtTheirSilo(t *testing.T) {
 			},
 		}.kinds()})
 		require.NoError(t, GetHand(c, "desk").Do(t.Context(), "order"))
+
 		time.Sleep(10 * time.Second)
 		for _, key := range hands {
 			require.NoError(t, GetHand(c, key).Do(t.Context(), ""))
 		}
+
 		c.Advance(17 * time.Minute)
 		require.Zero(t, pending(t, c, "desk"))
 	})
@@ -286,18 +316,28 @@ func TestNoTickFollowsItsEnd(t *testing.T) {
 		end     Script
 		inBlock bool
 	}{
-		"cleared":             {end: clear},
-		"cleared in a block":  {end: clear, inBlock: true},
-		"replaced":            {end: func(ctx context.Context, c Call) error { return SetHandRing(ctx, c.Self, grains.In(time.Hour)) }},
-		"cleared, and leaves": {end: func(ctx context.Context, c Call) error { defer grains.Deactivate(c.Self); return clear(ctx, c) }},
+		"cleared":            {end: clear},
+		"cleared in a block": {end: clear, inBlock: true},
+		"replaced":           {end: func(ctx context.Context, c Call) error { return SetHandRing(ctx, c.Self, grains.In(time.Hour)) }},
+		"cleared, and leaves": {end: func(ctx context.Context, c Call) error {
+			defer grains.Deactivate(c.Self)
+			return clear(ctx, c)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				var ticks tally
 				c := graintest.Start(t, 3, bodies{
-					"Ring": func(context.Context, Call) error { ticks.add(""); return nil },
-					"Do":   func(ctx context.Context, c Call) error { time.Sleep(2 * time.Second); return test.end(ctx, c) },
+					"Ring": func(context.Context, Call) error {
+						ticks.add("")
+						return nil
+					},
+					"Do": func(ctx context.Context, c Call) error {
+						time.Sleep(2 * time.Second)
+						return test.end(ctx, c)
+					},
 				}.kinds())
+
 				for i, key := range hands[:4] {
 					hand := GetHand(c, key)
 					require.NoError(t, SetHandRing(t.Context(), hand, []grains.Schedule{grains.In(time.Second), grains.Each(time.Second)}[i%2]))
@@ -307,6 +347,7 @@ func TestNoTickFollowsItsEnd(t *testing.T) {
 						require.NoError(t, hand.Do(t.Context(), ""))
 					}
 				}
+
 				time.Sleep(3 * time.Second)
 				require.Zero(t, ticks.of(""))
 			})
@@ -319,7 +360,10 @@ func TestNoDurableCallFollowsItsEnd(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var calls tally
 		c := graintest.Start(t, 3, bodies{
-			"Work": func(context.Context, Call) error { calls.add(""); return nil },
+			"Work": func(context.Context, Call) error {
+				calls.add("")
+				return nil
+			},
 			"Do": func(ctx context.Context, c Call) error {
 				desk := GetHand(c.Self, "desk")
 				if c.What != "" {
@@ -328,17 +372,21 @@ func TestNoDurableCallFollowsItsEnd(t *testing.T) {
 				if err := desk.Do(ctx, c.Self.Key()); err != nil {
 					return err
 				}
+
 				time.Sleep(time.Second)
 				waiting, err := grains.Reminders(ctx, desk)
 				if err != nil {
 					return err
 				}
+
 				return grains.ClearReminder(ctx, desk, waiting[0])
 			},
 		}.kinds())
+
 		for _, key := range hands {
 			require.NoError(t, GetHand(c, key).Do(t.Context(), ""))
 		}
+
 		time.Sleep(3 * time.Second)
 		require.Zero(t, calls.of(""))
 	})
@@ -352,7 +400,11 @@ func TestLimitsOfDurableCalls(t *testing.T) {
 		free := make(chan struct{})
 		huge := strings.Repeat("x", 2*limit)
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, MaxMessage: limit, Grains: bodies{
-			"Work": func(context.Context, Call) error { <-free; done.add(""); return nil },
+			"Work": func(context.Context, Call) error {
+				<-free
+				done.add("")
+				return nil
+			},
 			"Do": func(ctx context.Context, c Call) error {
 				if c.What == "huge" {
 					c.What = huge
@@ -360,16 +412,20 @@ func TestLimitsOfDurableCalls(t *testing.T) {
 				return GetHand(c.Self, "a").Work(ctx, c.What)
 			},
 		}.kinds()})
+
 		for i := range 3 {
 			s := c.Silo(i)
 			require.ErrorIs(t, GetHand(s, "a").Work(t.Context(), huge), grains.ErrTooLarge)
 			require.ErrorIs(t, GetHand(s, hands[i+1]).Do(t.Context(), "huge"), grains.ErrTooLarge)
 			require.ErrorIs(t, txn.Atomic(t.Context(), s, func(ctx context.Context) error { return GetHand(s, "a").Work(ctx, huge) }), grains.ErrTooLarge)
 		}
-		ctx, taken := grains.NewValue[string]("note").With(t.Context(), huge[:4<<10]), 0
+
+		ctx := grains.NewValue[string]("note").With(t.Context(), huge[:4<<10])
+		taken := 0
 		for ; GetHand(c, "desk").Do(ctx, "") == nil; taken++ {
 			require.Less(t, taken, 20, "the values of calls take no room")
 		}
+
 		require.Greater(t, taken, 10)
 		require.NoError(t, SetHandRing(t.Context(), GetHand(c, "desk"), grains.In(time.Second)))
 		close(free)

@@ -48,19 +48,23 @@ func (s *sightings) look(ctx context.Context, c Call) error {
 		defer s.mu.Unlock()
 		s.all = append(s.all, fmt.Sprint(c.Self.Key(), "=", due))
 	}
+
 	return err
 }
 
 // are waits, and checks that exactly these hands were called since the last check, once each, and have read that date.
 func (s *sightings) are(t *testing.T, due uint64, keys ...string) {
 	t.Helper()
+
 	time.Sleep(20 * time.Second)
 	var want []string
 	for _, key := range keys {
 		want = append(want, fmt.Sprint(key, "=", due))
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	require.ElementsMatch(t, want, s.all)
 	s.all = nil
 }
@@ -83,9 +87,14 @@ func TestTriggerArmsAReminderForADateSetOffline(t *testing.T) {
 				}
 				return SetHandRing(ctx, c.Self, grains.At(time.Unix(int64(due), 0)))
 			},
-			"Ring": func(_ context.Context, c Call) error { rung <- c.Tick.Due; return nil },
+			"Ring": func(_ context.Context, c Call) error {
+				rung <- c.Tick.Due
+				return nil
+			},
 		}))
-		phone, due := c.Device("alice"), time.Now().Truncate(time.Second)
+
+		phone := c.Device("alice")
+		due := time.Now().Truncate(time.Second)
 		for range 2 { // the second date replaces the first
 			due = due.Add(time.Hour)
 			phone.Disconnect()
@@ -93,8 +102,10 @@ func TestTriggerArmsAReminderForADateSetOffline(t *testing.T) {
 			phone.Restart()
 			phone.Connect()
 			require.NoError(t, phone.Flush(t.Context()))
+
 			time.Sleep(time.Second)
 		}
+
 		phone.Disconnect()
 		c.Advance(3 * time.Hour)
 		require.Len(t, rung, 1)
@@ -151,9 +162,11 @@ func TestTriggerRunsAgainWhenAReplicaReturns(t *testing.T) {
 		seen.are(t, 2, hands...)
 		c.Restart(1)
 		time.Sleep(20 * time.Second)
+
 		seen.mu.Lock()
 		seen.all = slices.Compact(slices.Sorted(slices.Values(seen.all))) // a run is repeated if its key moves meanwhile
 		seen.mu.Unlock()
+
 		seen.are(t, 2, hands...)
 	})
 }
@@ -169,17 +182,21 @@ func TestTriggerThatFailsHoldsUpOnlyItsKey(t *testing.T) {
 			case key != "fails":
 				<-ctx.Done()
 			}
+
 			return errBroken
 		}}))
+
 		troubles := func() []cluster.Trouble {
 			report, err := c.Inspect(t.Context(), cluster.Inspection{})
 			require.NoError(t, err)
 			return report.Troubles
 		}
+
 		stuck := []string{"fails"}
 		for i := range 90 { // more than the silos have workers
 			stuck = append(stuck, fmt.Sprint("hangs", i))
 		}
+
 		setDue(t, c, 1, slices.Concat(stuck, hands)...)
 		seen.are(t, 1, hands...)
 		shown := troubles()

@@ -52,9 +52,11 @@ func start(t *testing.T, silos int, variables int64, configure func(*silo.Config
 func (c *cluster) eachVariable(do func(key int64) error) {
 	var all errgroup.Group
 	all.SetLimit(100)
+
 	for key := range c.variables {
 		all.Go(func() error { return do(key) })
 	}
+
 	require.NoError(c.t, all.Wait())
 }
 

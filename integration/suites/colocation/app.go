@@ -41,8 +41,13 @@ type wallet struct {
 
 func (w *wallet) Add(ctx context.Context, cents int64) (sum int64, err error) {
 	err = txn.Atomic(ctx, w, func(ctx context.Context) error {
-		return w.cents.Update(ctx, func(n *int64) error { *n += cents; sum = *n; return nil })
+		return w.cents.Update(ctx, func(n *int64) error {
+			*n += cents
+			sum = *n
+			return nil
+		})
 	})
+
 	return sum, err
 }
 
@@ -72,8 +77,13 @@ type stock struct {
 
 func (s *stock) Add(ctx context.Context, n int64) (sum int64, err error) {
 	err = txn.Atomic(ctx, s, func(ctx context.Context) error {
-		return s.count.Update(ctx, func(count *int64) error { *count += n; sum = *count; return nil })
+		return s.count.Update(ctx, func(count *int64) error {
+			*count += n
+			sum = *count
+			return nil
+		})
 	})
+
 	return sum, err
 }
 
@@ -93,8 +103,13 @@ type shop struct {
 
 func (s *shop) Earn(ctx context.Context, cents int64) (sum int64, err error) {
 	err = txn.Atomic(ctx, s, func(ctx context.Context) error {
-		return s.earned.Update(ctx, func(n *int64) error { *n += cents; sum = *n; return nil })
+		return s.earned.Update(ctx, func(n *int64) error {
+			*n += cents
+			sum = *n
+			return nil
+		})
 	})
+
 	return sum, err
 }
 

@@ -78,6 +78,7 @@ func (r *rig) fill() {
 	ctx, member := r.ctx, GetMember(r, "ada")
 	must(GetWallet(r, User{"acme", "ada"}).Add(ctx, -7))
 	must(GetWallet(r, User{"acme", "zero"}).Add(ctx, 0))
+
 	for _, err := range []error{
 		member.Set(ctx, ada), member.Visit(ctx, "home", 2), member.Mail(ctx, "hello", true), SetMemberGreet(ctx, member, grains.Cron("0 6 1 * *")),
 		GetMember(r, "gone").Set(ctx, ada), GetMember(r, "gone").Clear(ctx),
@@ -91,6 +92,7 @@ func (r *rig) fill() {
 	} {
 		require.NoError(r.t, err)
 	}
+
 	time.Sleep(time.Second)
 }
 
@@ -116,13 +118,16 @@ func TestGetShowsAllThatIsStored(t *testing.T) {
 			kind, key, _ := strings.Cut(name, "/")
 			got := lines(d.Get(r.ctx, kind, key))
 			require.Len(t, got, len(want), "%s: %q", name, got)
+
 			for i := range want {
 				require.Regexp(t, want[i], got[i], name)
 			}
 		}
+
 		for _, err := range d.Get(r.ctx, "Wallet", "acme") {
 			require.ErrorContains(t, err, "it must have 2 parts")
 		}
+
 		_, err := d.Kind("Purse")
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
 	})
@@ -137,15 +142,18 @@ func TestAnActiveGrainBringsNothingBackThatWasErased(t *testing.T) {
 				must(GetMember(r, "ada").Get(r.ctx))
 			}
 		})
+
 		keys := []cluster.EraseKey{{Kind: "Member", Key: "ada"}, {Kind: "Wallet", Key: "acme,ada"}}
 		done, err := d.Erase(r.ctx, keys, cluster.EraseOptions{DropCalls: true})
 		reader.Wait()
 		require.Len(t, done.Silos, 4, err)
 		require.Equal(t, strings.HasSuffix(t.Name(), "provider"), errors.Is(err, cluster.ErrNotErased), err)
 		require.Zero(t, must(GetMember(r, "ada").Get(r.ctx)))
+
 		for _, k := range keys {
 			require.Empty(t, lines(d.Get(r.ctx, k.Kind, k.Key)))
 		}
+
 		require.Len(t, lines(d.Get(r.ctx, "Wallet", "acme,zero")), 1)
 		require.EqualValues(t, 1, must(GetWallet(r, User{"acme", "ada"}).Add(r.ctx, 1)))
 	})
@@ -158,6 +166,7 @@ func TestALongJournalIsShownWhole(t *testing.T) {
 		require.NoError(t, GetMember(r, "ada").Visit(r.ctx, "home", events))
 		all := collect(must(r.operator.Data(r.ctx)).Get(r.ctx, "Member", "ada"))
 		require.Len(t, all, events)
+
 		for i, e := range all {
 			require.EqualValues(t, i+1, e.Event)
 		}
@@ -174,17 +183,24 @@ func TestKeysAreListedInPages(t *testing.T) {
 			require.NoError(t, GetMember(r, want[i]).Set(r.ctx, ada))
 			require.NoError(t, Likes.At(r, want[i]).Add(r.ctx, "rioja"))
 		}
+
 		for _, kind := range []string{"Shop", "Member", "likes"} {
 			var got []string
 			for q := (cluster.KeyQuery{Kind: kind, Prefix: "\xff", Limit: 4}); ; {
 				page := must(d.Keys(r.ctx, q))
-				if got, q.From = append(got, page.Keys...), page.Next; page.Next == "" {
+				got = append(got, page.Keys...)
+				q.From = page.Next
+
+				if page.Next == "" {
 					break
 				}
+
 				require.Len(t, page.Keys, 4)
 			}
+
 			require.Equal(t, want, got, kind)
 		}
+
 		require.Equal(t, []string{"acme,ada", "acme,zero"}, must(d.Keys(r.ctx, cluster.KeyQuery{Kind: "Wallet"})).Keys)
 		require.Equal(t, []string{"first"}, must(d.Keys(r.ctx, cluster.KeyQuery{Kind: "saga:deliver"})).Keys)
 		if r.configs[0].States == nil {
@@ -196,12 +212,14 @@ func TestKeysAreListedInPages(t *testing.T) {
 func TestAnActiveGrainSeesWhatIsPut(t *testing.T) {
 	inEachLayout(t, func(t *testing.T, r *rig, d *cluster.Data) {
 		r.fill()
-		wallet, member := GetWallet(r, User{"acme", "ada"}), GetMember(r, "ada")
+		wallet := GetWallet(r, User{"acme", "ada"})
+		member := GetMember(r, "ada")
 		cents, profile := collect(d.Get(r.ctx, "Wallet", "acme,ada"))[0], collect(d.Get(r.ctx, "Member", "ada"))[0]
 		require.Equal(t, cluster.Unchanged, must(r.put(d, profile)).Outcome, "JSON has all of it")
 		require.NoError(t, member.Set(r.ctx, ada), "a load at the provider has not made the grain's version stale")
 
-		cents.Value, profile.Value = []byte("100"), []byte(strings.Replace(adaJSON, "Zürich", "Bern", 1))
+		cents.Value = []byte("100")
+		profile.Value = []byte(strings.Replace(adaJSON, "Zürich", "Bern", 1))
 		require.Equal(t, cluster.Replaced, must(r.put(d, cents)).Outcome)
 		require.Equal(t, cluster.Replaced, must(r.put(d, profile)).Outcome)
 		moved := ada
@@ -236,23 +254,27 @@ func TestPutsAndBlocksLoseNoUpdate(t *testing.T) {
 		const each = 30
 		wallet := GetWallet(r, User{"acme", "ada"})
 		must(wallet.Add(r.ctx, 0))
+
 		var adders sync.WaitGroup
 		adders.Go(func() {
 			for range each {
 				must(wallet.Add(r.ctx, 1))
 			}
 		})
+
 		for done := 0; done < each; {
 			var cents int64
 			record := collect(d.Get(r.ctx, "Wallet", "acme,ada"))[0]
 			require.NoError(t, json.Unmarshal(record.Value, &cents))
 			record.Value = fmt.Append(nil, cents+1000)
+
 			if _, err := r.put(d, record); err == nil {
 				done++
 			} else {
 				require.ErrorIs(t, err, cluster.ErrChanged)
 			}
 		}
+
 		adders.Wait()
 		require.EqualValues(t, each*1001, must(wallet.Add(r.ctx, 0)))
 	})
@@ -260,7 +282,11 @@ func TestPutsAndBlocksLoseNoUpdate(t *testing.T) {
 
 func TestWhatCannotBePutIsRefused(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		r := start(t, 1, func(_ int, c *silo.Config) { c.MaxMessage, c.MaxKey = 64<<10, 100 })
+		r := start(t, 1, func(_ int, c *silo.Config) {
+			c.MaxMessage = 64 << 10
+			c.MaxKey = 100
+		})
+
 		d := must(r.operator.Data(r.ctx))
 		long := func(n int) string { return strings.Repeat("x", n) }
 		for why, record := range map[string]cluster.Record{
@@ -277,6 +303,7 @@ func TestWhatCannotBePutIsRefused(t *testing.T) {
 			_, err := r.put(d, record)
 			require.ErrorContains(t, err, why)
 		}
+
 		require.NotContains(t, r.log.String(), "an administrator puts")
 	})
 }
@@ -287,6 +314,7 @@ func TestAnOldVersionIsMigratedWhenItIsPut(t *testing.T) {
 		d := must(r.operator.Data(r.ctx))
 		must(r.put(d, cluster.Record{Kind: "Note", Key: "7", Version: 1, Tag: cluster.Absent, Value: []byte(`{"body":"hello"}`)}))
 		require.Equal(t, []string{"hello"}, must(GetNote(r, 7).Lines(r.ctx)))
+
 		stored := collect(d.Get(r.ctx, "Note", "7"))[0]
 		require.Equal(t, `2 {"lines":["hello"]}`, fmt.Sprintf("%d %s", stored.Version, stored.Value))
 	})
@@ -295,7 +323,13 @@ func TestAnOldVersionIsMigratedWhenItIsPut(t *testing.T) {
 func TestAMigrationThatPanicsRefusesItsRecord(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		r := start(t, 1, func(int, *silo.Config) {})
-		_, err := r.put(must(r.operator.Data(r.ctx)), cluster.Record{Kind: "Note", Key: "7", Version: 1, Tag: cluster.Absent, Value: []byte(`{"body":"panic"}`)})
+		_, err := r.put(must(r.operator.Data(r.ctx)), cluster.Record{
+			Kind:    "Note",
+			Key:     "7",
+			Version: 1,
+			Tag:     cluster.Absent,
+			Value:   []byte(`{"body":"panic"}`),
+		})
 		require.ErrorContains(t, err, "panicked")
 	})
 }
@@ -307,6 +341,7 @@ func TestTheLaterOfTwoRecordsOfAStateIsPutLater(t *testing.T) {
 		for i := range 50 {
 			all = append(all, cluster.Record{Kind: []string{"Shop", "tenants.Shop"}[i%2], Key: "acme", Value: fmt.Append(nil, i)})
 		}
+
 		must(must(r.operator.Data(r.ctx)).Import(r.ctx, all, cluster.PutOptions{Overwrite: true}))
 		require.EqualValues(t, 49, must(GetShop(r, "acme").Earn(r.ctx, 0)))
 	})
@@ -320,6 +355,7 @@ func TestADroppedKindIsStillShown(t *testing.T) {
 		d := must(r.operator.Data(r.ctx))
 		record := collect(d.Get(r.ctx, "Wallet", "acme,ada"))[0]
 		require.Equal(t, "-7", string(record.Value))
+
 		_, err := r.put(d, record)
 		require.ErrorContains(t, err, "no silo hosts")
 	})
@@ -329,8 +365,15 @@ func TestOnlyOperatorsSeeValues(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		r := start(t, 1, func(_ int, c *silo.Config) { c.Secret = strings.Repeat("secret", 6) })
 		must(r.operator.Data(r.ctx))
-		guest := must(cluster.Operate(r.ctx, cluster.Config{Silos: address(0), Listen: "guest:1", Network: r.network.Messages, Logger: slog.New(slog.DiscardHandler)}, ""))
+
+		guest := must(cluster.Operate(r.ctx, cluster.Config{
+			Silos:   address(0),
+			Listen:  "guest:1",
+			Network: r.network.Messages,
+			Logger:  slog.New(slog.DiscardHandler),
+		}, ""))
 		defer guest.Close()
+
 		_, err := guest.Data(r.ctx)
 		require.ErrorIs(t, err, cluster.ErrNotOperator)
 	})
@@ -343,17 +386,20 @@ func TestABackupShowsWhatGetShows(t *testing.T) {
 		must(r.operator.Backup(r.ctx, dir, cluster.BackupOptions{}))
 		b := must(cluster.OpenBackup(dir))
 		require.Equal(t, d.Kinds(), b.Kinds())
+
 		var want []cluster.Record
 		for _, k := range d.Kinds() {
 			for _, key := range must(d.Keys(r.ctx, cluster.KeyQuery{Kind: k.Name})).Keys {
 				want = append(want, collect(d.Get(r.ctx, k.Name, key))...)
 			}
 		}
+
 		require.Len(t, want, 12)
 		if r.configs[0].States != nil {
 			require.Equal(t, []string{"tenants.Member"}, b.Elsewhere)
 			want = slices.DeleteFunc(want, func(r cluster.Record) bool { return strings.HasPrefix(r.Is, "grains.") })
 		}
+
 		require.ElementsMatch(t, want, collect(b.Records()))
 		require.Equal(t, []string{`variable ["barolo","rioja"]`}, lines(b.Records("likes")))
 	})
@@ -366,6 +412,7 @@ func TestAnImportGoesOnWhileASiloDies(t *testing.T) {
 			all = append(all, cluster.Record{Kind: "Shop", Key: fmt.Sprint(i), Value: fmt.Append(nil, i)},
 				cluster.Record{Kind: "Member", Key: fmt.Sprint(i), State: "profile", Value: fmt.Appendf(nil, `{"points":%d}`, i)})
 		}
+
 		count := func(results []cluster.PutResult, err error) map[cluster.PutOutcome]int {
 			counts := map[cluster.PutOutcome]int{}
 			for _, result := range must(results, err) {
@@ -375,11 +422,20 @@ func TestAnImportGoesOnWhileASiloDies(t *testing.T) {
 		}
 		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 100}, count(d.Import(r.ctx, all[:100], cluster.PutOptions{})))
 		require.GreaterOrEqual(t, strings.Count(r.log.String(), "an administrator puts a state"), 100, "no line is left out")
+
 		must(GetShop(r, "0").Earn(r.ctx, 5))
 		r.network.Kill(address(0))
-		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 500, cluster.Unchanged: 99, cluster.Kept: 1}, count(d.Import(r.ctx, all, cluster.PutOptions{})))
+
+		require.Equal(t, map[cluster.PutOutcome]int{
+			cluster.Created:   500,
+			cluster.Unchanged: 99,
+			cluster.Kept:      1,
+		}, count(d.Import(r.ctx, all, cluster.PutOptions{})))
+
 		require.EqualValues(t, 5, must(GetShop(r, "0").Earn(r.ctx, 0)))
-		require.Equal(t, map[cluster.PutOutcome]int{cluster.Replaced: 1, cluster.Unchanged: 599}, count(d.Import(r.ctx, all, cluster.PutOptions{Overwrite: true})))
+		require.Equal(t, map[cluster.PutOutcome]int{cluster.Replaced: 1, cluster.Unchanged: 599},
+			count(d.Import(r.ctx, all, cluster.PutOptions{Overwrite: true})))
+
 		for i := range 300 {
 			require.EqualValues(t, i, must(GetShop(r, fmt.Sprint(i)).Earn(r.ctx, 0)))
 			require.EqualValues(t, i, must(GetMember(r, fmt.Sprint(i)).Get(r.ctx)).Points)
@@ -414,6 +470,7 @@ func TestAnImportStoresNoRecordTwice(t *testing.T) {
 						{Kind: "Member", Key: "ada", State: "profile", Tag: c.tag, Value: []byte(adaJSON)},
 					}, c.options)
 				})
+
 				time.Sleep(time.Second)
 				require.EqualValues(t, 15, must(GetShop(r, "busy").Earn(r.ctx, 5)))
 				require.NoError(t, GetMember(r, "ada").Clear(r.ctx))
@@ -425,6 +482,7 @@ func TestAnImportStoresNoRecordTwice(t *testing.T) {
 				require.Zero(t, must(GetMember(r, "ada").Get(r.ctx)))
 				require.ErrorIs(t, err, grains.ErrUnknown)
 				require.ErrorContains(t, err, "record 1:")
+
 				for i, want := range []cluster.PutOutcome{cluster.Unchanged, cluster.InDoubt, cluster.InDoubt} {
 					require.Equal(t, want, results[i].Outcome)
 				}

@@ -27,7 +27,8 @@ func TestAPutWithoutAnAnswerIsNotRepeated(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				r := start(t, 1, func(int, *silo.Config) {})
-				d, shop := must(r.operator.Data(r.ctx)), GetShop(r, "acme")
+				d := must(r.operator.Data(r.ctx))
+				shop := GetShop(r, "acme")
 				must(shop.Earn(r.ctx, 100))
 				record := collect(d.Get(r.ctx, "Shop", "acme"))[0]
 				record.Value = []byte("150")
@@ -36,6 +37,7 @@ func TestAPutWithoutAnAnswerIsNotRepeated(t *testing.T) {
 					must(shop.Earn(r.ctx, -50))
 					r.network.Messages.Drop(address(0), "operator:1", false)
 				})
+
 				put(t, r, d, record)
 				require.EqualValues(t, 100, must(shop.Earn(r.ctx, 0)))
 			})

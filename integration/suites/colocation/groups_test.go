@@ -40,21 +40,25 @@ func TestAGroupSharesASiloAndALedger(t *testing.T) {
 		var mu sync.Mutex
 		ran := map[int]bool{} // the silos that have run a call
 		r := start(t, 4, func(i int, c *silo.Config) {
-			c.Ledgers, c.Incoming = 6, []grains.Interceptor{func(ctx context.Context, _ grains.CallInfo, next func(context.Context) error) error {
+			c.Ledgers = 6
+			c.Incoming = []grains.Interceptor{func(ctx context.Context, _ grains.CallInfo, next func(context.Context) error) error {
 				mu.Lock()
 				ran[i] = true
 				mu.Unlock()
 				return next(ctx)
 			}}
 		})
+
 		const purchases = 20
 		silos, ledgers := map[int]bool{}, map[int]bool{}
 		for _, tenant := range tenantsOf(12) {
 			clear(ran)
 			before := r.positions()
+
 			for i := range purchases {
 				require.NoError(t, GetWallet(r, User{tenant, fmt.Sprint("user", i)}).Buy(r.ctx, int64(i)))
 			}
+
 			require.Len(t, ran, 1, "no call inside a group is remote")
 			at := slices.Collect(maps.Keys(ran))[0]
 			holder, _ := r.Membership().Owner(GetStock(r, Item{7, tenant}).GrainID())
@@ -67,10 +71,12 @@ func TestAGroupSharesASiloAndALedger(t *testing.T) {
 					busy = append(busy, ledger)
 				}
 			}
+
 			require.Len(t, busy, 1)
 			silos[at], ledgers[busy[0]] = true, true
 			require.EqualValues(t, purchases, must(GetShop(r, tenant).Earn(r.ctx, 0)))
 		}
+
 		require.Greater(t, len(silos), 2)
 		require.Greater(t, len(ledgers), 3)
 	})
@@ -79,16 +85,19 @@ func TestAGroupSharesASiloAndALedger(t *testing.T) {
 func TestASiloWithoutTheKindsFindsTheLedgerOfAGroup(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		r := start(t, 3, func(i int, c *silo.Config) {
-			if c.Ledgers = 6; i == 0 {
+			c.Ledgers = 6
+			if i == 0 {
 				c.Grains = only(false, grouped)
 			}
 		})
+
 		for _, tenant := range tenantsOf(12) {
 			for range 2 {
 				require.NoError(t, txn.Atomic(r.ctx, r.silos[0], func(ctx context.Context) error {
 					return GetWallet(r.silos[0], User{tenant, "ada"}).Buy(ctx, 1)
 				}))
 			}
+
 			require.EqualValues(t, 2, must(GetShop(r, tenant).Earn(r.ctx, 0)))
 		}
 	})
@@ -100,8 +109,10 @@ func TestGroupsAreRestoredIntoOtherLedgers(t *testing.T) {
 		for _, tenant := range tenantsOf(12) {
 			require.NoError(t, GetWallet(r, User{tenant, "ada"}).Buy(r.ctx, 1))
 		}
+
 		next := r.restored(5, only(false, "tenants.Stock")) // the silo that divides the ledger lacks a kind
 		require.NoError(t, next.restart(0, func(c *silo.Config) { c.Grains = Grains() }))
+
 		for _, tenant := range tenantsOf(12) {
 			require.NoError(t, GetWallet(next.silos[0], User{tenant, "ada"}).Buy(r.ctx, 1))
 			require.EqualValues(t, -2, must(GetStock(next.silos[0], Item{1, tenant}).Add(r.ctx, 0)))
@@ -113,16 +124,20 @@ func TestAKindKeepsItsGroups(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		r := start(t, 1, func(int, *silo.Config) {})
 		must(GetWallet(r, User{"acme", "ada"}).Add(r.ctx, 5))
+
 		for kind, to := range map[string]wire.Grouping{"tenants.Wallet": 2, "tenants.Shop": wire.Ungrouped, "tenants.Member": wire.ByWholeKey} {
 			err := r.restart(0, func(c *silo.Config) {
-				c.Grains, c.AcceptSchemas = append(only(false, kind), only(true, kind)...), []string{kind}
+				c.Grains = append(only(false, kind), only(true, kind)...)
+				c.AcceptSchemas = []string{kind}
 				c.Grains[len(c.Grains)-1].Grain().Group = to
 			})
+
 			var wrong *silo.WrongBuild
 			require.ErrorAs(t, err, &wrong)
 			require.Equal(t, []string{kind}, wrong.Kinds)
 			require.ErrorContains(t, err, "and this build places them "+to.String())
 		}
+
 		require.NoError(t, r.restart(0, func(*silo.Config) {}))
 		require.EqualValues(t, 5, must(GetWallet(r.silos[0], User{"acme", "ada"}).Add(r.ctx, 0)))
 	})

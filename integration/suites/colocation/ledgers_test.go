@@ -40,6 +40,7 @@ func (c *tally) intercept(ctx context.Context, call grains.CallInfo, next func(c
 		c.calls[[2]string{call.Method, call.Grain.Key()}]++
 	}
 	c.mu.Unlock()
+
 	return next(ctx)
 }
 
@@ -70,7 +71,9 @@ func (r *rig) kill(i int) {
 func (r *rig) holdings(kind string) (zero, others []int) {
 	node := must(actor.Start(actor.Config{Addr: "counter:1", Network: r.network.Messages, Logger: r.configs[0].Logger}))
 	defer node.Stop(r.ctx)
-	zero, others = make([]int, len(r.silos)), make([]int, len(r.silos))
+
+	zero = make([]int, len(r.silos))
+	others = make([]int, len(r.silos))
 	for i, s := range r.silos {
 		for ledger := 0; s != nil && ledger <= r.configs[i].Ledgers; ledger++ {
 			var reply struct{ Keys [][]byte }
@@ -83,6 +86,7 @@ func (r *rig) holdings(kind string) (zero, others []int) {
 			}
 		}
 	}
+
 	return zero, others
 }
 
@@ -112,19 +116,23 @@ func TestEachSiloHoldsAPartOfAllThatGrainsStore(t *testing.T) {
 			c.Ledgers, c.Grains, c.Incoming = 6, kinds, []grains.Interceptor{calls.intercept}
 		})
 		r.populate()
+
 		for n := range population { // these choose their slots, on the silo that is killed
 			show := theatre.GetShow(r.silos[5], fmt.Sprint(n))
 			require.NoError(t, errors.Join(show.Print(r.ctx, []byte("poster")), theatre.SetShowRenew(r.ctx, show, grains.Each(2*time.Second))))
 		}
+
 		require.NoError(t, theatre.GetShow(r.silos[5], "0").Open(r.ctx))
 		for _, kind := range []string{memberKind, "saga:deliver", "theatre.Show"} {
 			zero, others := r.holdings(kind)
 			require.Zero(t, slices.Max(zero), kind)
 			require.Less(t, slices.Max(others), population, kind)
+
 			copies := 0
 			for _, n := range others {
 				copies += n
 			}
+
 			require.Equal(t, 3*population, copies, kind)
 		}
 
@@ -136,6 +144,7 @@ func TestEachSiloHoldsAPartOfAllThatGrainsStore(t *testing.T) {
 			require.InDelta(t, 10, count("Renew", n), 1, n)
 			require.Positive(t, count("Mail", n), n)
 		}
+
 		require.NoError(t, r.operator.Remove(r.ctx, "silo-5:7000", false, nil)) // A full backup needs every silo that may have data.
 		for _, c := range []*rig{r, r.restored(0, kinds), r.restored(4, kinds)} {
 			c.requirePopulation()
@@ -151,6 +160,7 @@ func TestALedgerWithoutALeaderHoldsUpOnlyItsOwnTicks(t *testing.T) {
 		for n := range population {
 			require.NoError(t, SetMemberGreet(r.ctx, GetMember(r, fmt.Sprint(n)), grains.Each(2*time.Second)))
 		}
+
 		ledgers := must(r.operator.Inspect(r.ctx, cluster.Inspection{})).Ledgers
 		dies := func(addr string) bool {
 			return addr == ledgers[0].Replicas[0].Addr || addr == ledgers[0].Replicas[1].Addr
@@ -159,6 +169,7 @@ func TestALedgerWithoutALeaderHoldsUpOnlyItsOwnTicks(t *testing.T) {
 			replicas := slices.Clone(ledgers[view.Ledgers{Count: 5}.Of(wire.NewID(memberKind, fmt.Sprint(n)))-1].Replicas)
 			return len(slices.DeleteFunc(replicas, func(m cluster.LedgerReplica) bool { return dies(m.Addr) })) >= 2
 		}
+
 		var waiting []int
 		for n := population; len(waiting) < 10; n++ {
 			if !goesOn(n) {
@@ -166,15 +177,18 @@ func TestALedgerWithoutALeaderHoldsUpOnlyItsOwnTicks(t *testing.T) {
 				require.NoError(t, SetMemberGreet(r.ctx, GetMember(r, fmt.Sprint(n)), grains.In(10*time.Second)))
 			}
 		}
+
 		down := slices.DeleteFunc([]int{0, 1, 2, 3, 4}, func(i int) bool { return !dies(address(i)) })
 		for _, i := range down {
 			r.kill(i)
 		}
+
 		time.Sleep(14500 * time.Millisecond)
 		count := calls.during(4 * time.Second)
 		for n := range population {
 			require.Equal(t, goesOn(n), count("Greet", n) > 0, n)
 		}
+
 		require.Contains(t, fmt.Sprint(must(r.operator.Inspect(r.ctx, cluster.Inspection{}))), "its ticks, durable calls and sagas wait")
 
 		var counting sync.WaitGroup
@@ -182,9 +196,11 @@ func TestALedgerWithoutALeaderHoldsUpOnlyItsOwnTicks(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		require.NoError(t, r.restart(down[0], func(*silo.Config) {}))
 		counting.Wait()
+
 		for n := range population {
 			require.Positive(t, count("Greet", n), n)
 		}
+
 		for _, n := range waiting {
 			require.Positive(t, count("Greet", n), n)
 			require.Empty(t, must(grains.Reminders(r.ctx, GetMember(r, fmt.Sprint(n)))))
@@ -207,8 +223,10 @@ func TestAnEarlierClusterIsDividedOnlyByARestore(t *testing.T) {
 		var calls tally
 		r := start(t, 2, func(i int, c *silo.Config) {
 			c.Incoming = []grains.Interceptor{calls.intercept}
-			if c.Ledgers, c.Join = 2, address(0); i == 0 {
-				c.DataDir, c.Memory = dir, nil
+			c.Ledgers, c.Join = 2, address(0)
+			if i == 0 {
+				c.DataDir = dir
+				c.Memory = nil
 			}
 		})
 		r.populate()
@@ -228,13 +246,16 @@ func TestAnEarlierClusterIsDividedOnlyByARestore(t *testing.T) {
 		require.Empty(t, lines(data.Get(r.ctx, "Member", "1")))
 
 		// Silos of 2d1121a compare the setting with theirs, and its clients scan it.
-		setting, seen := divided.View().Ledgers().Setting(), view.Ledgers{}
+		setting := divided.View().Ledgers().Setting()
+		seen := view.Ledgers{}
 		require.NotEqual(t, r.View().Ledgers().Setting(), setting)
 		must(fmt.Sscanf(setting, "%d ledgers of %d replicas", &seen.Count, &seen.Replicas))
 		require.Equal(t, r.View().Ledgers(), seen)
 
-		backup, begun := t.TempDir(), r.configs[0]
-		begun.DataDir, begun.Network = t.TempDir(), silo.NewNetwork()
+		backup := t.TempDir()
+		begun := r.configs[0]
+		begun.DataDir = t.TempDir()
+		begun.Network = silo.NewNetwork()
 		must(r.operator.Backup(r.ctx, backup, cluster.BackupOptions{}))
 		must(cluster.RestoreBackup(backup, begun.DataDir))
 		foundEarlier(t, begun.DataDir)

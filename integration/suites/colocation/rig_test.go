@@ -62,7 +62,9 @@ func start(t *testing.T, silos int, change func(i int, c *silo.Config)) *rig {
 	for i := range silos {
 		addrs = append(addrs, address(i))
 	}
-	logger, join := slog.New(slog.NewTextHandler(&r.log, nil)), strings.Join(addrs, ",")
+
+	logger := slog.New(slog.NewTextHandler(&r.log, nil))
+	join := strings.Join(addrs, ",")
 	errs := make([]error, silos)
 	var starts sync.WaitGroup
 	for i := range silos {
@@ -71,11 +73,19 @@ func start(t *testing.T, silos int, change func(i int, c *silo.Config)) *rig {
 		r.configs = append(r.configs, c)
 		starts.Go(func() { r.silos[i], errs[i] = silo.Start(r.ctx, c) })
 	}
+
 	starts.Wait()
 	t.Cleanup(r.stop)
 	require.Equal(t, make([]error, silos), errs)
+
 	r.Client = must(r.network.Connect(r.ctx, cluster.Config{Silos: join, Grains: Shared(), Logger: logger}))
-	r.operator = must(cluster.Operate(r.ctx, cluster.Config{Silos: join, Listen: "operator:1", Network: r.network.Messages, Logger: logger}, r.configs[0].Secret))
+	r.operator = must(cluster.Operate(r.ctx, cluster.Config{
+		Silos:   join,
+		Listen:  "operator:1",
+		Network: r.network.Messages,
+		Logger:  logger,
+	}, r.configs[0].Secret))
+
 	time.Sleep(5 * time.Second) // slots and replicas spread
 	return r
 }
@@ -85,14 +95,17 @@ func (r *rig) stop() {
 		require.NoError(r.t, r.Close())
 		require.NoError(r.t, r.operator.Close())
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+
 	var stops sync.WaitGroup
 	for _, s := range r.silos {
 		if s != nil {
 			stops.Go(func() { _ = s.Stop(ctx) }) // the last ones have nobody to hand over to
 		}
 	}
+
 	stops.Wait()
 }
 
@@ -101,9 +114,11 @@ func (r *rig) restart(i int, change func(*silo.Config)) (err error) {
 	if r.silos[i] != nil {
 		require.NoError(r.t, r.silos[i].Stop(r.ctx))
 	}
+
 	c := r.configs[i]
 	change(&c)
 	r.silos[i], err = silo.Start(r.ctx, c)
+
 	return err
 }
 
@@ -114,6 +129,7 @@ func only(listed bool, names string) (kinds []grains.Kind) {
 			kinds = append(kinds, k)
 		}
 	}
+
 	return kinds
 }
 
@@ -122,8 +138,13 @@ func (r *rig) restored(ledgers int, kinds []grains.Kind) *rig {
 	backup, dir := r.t.TempDir(), r.t.TempDir()
 	must(r.operator.Backup(r.ctx, backup, cluster.BackupOptions{}))
 	must(cluster.RestoreBackup(backup, dir))
+
 	return start(r.t, 1, func(_ int, c *silo.Config) {
-		c.Join, c.DataDir, c.Memory, c.Ledgers, c.Grains = "", dir, nil, ledgers, kinds
+		c.Join = ""
+		c.DataDir = dir
+		c.Memory = nil
+		c.Ledgers = ledgers
+		c.Grains = kinds
 	})
 }
 

@@ -32,6 +32,7 @@ func TestApplicationsCompileFewFunctions(t *testing.T) {
 			names := functions(t, c.pkg)
 			t.Logf("%d functions", len(names))
 			require.LessOrEqual(t, len(names), c.most, "functions by the type or package that they come from:\n%s", origins(names))
+
 			for _, name := range names {
 				require.NotRegexp(t, hidden, name, "a field, a method or an inlined function leads to this type")
 				if c.pkg != "./testdata/shared" { // it has the variables whose handles give out typed states
@@ -53,11 +54,14 @@ var function = regexp.MustCompile(`(?m)^\s*[0-9a-f]+ [Tt] (.+)$`)
 // functions compiles a package, and returns the names of the functions in its object file.
 func functions(t *testing.T, pkg string) (names []string) {
 	t.Helper()
+
 	object := strings.TrimSpace(goCommand(t, "list", "-export", "-f", "{{.Export}}", pkg))
+
 	// Unlike go tool, go run takes the flags of GOFLAGS, with which the standard library is compiled already.
 	for _, found := range function.FindAllStringSubmatch(goCommand(t, "run", "cmd/nm", object), -1) {
 		names = append(names, found[1])
 	}
+
 	require.NotEmpty(t, names)
 	return names
 }
@@ -72,15 +76,18 @@ func origins(names []string) string {
 		}
 		counts[strings.ReplaceAll(origin, "(*", "")]++
 	}
+
 	var out strings.Builder
 	for _, origin := range slices.Sorted(maps.Keys(counts)) {
 		fmt.Fprintf(&out, "%5d %s\n", counts[origin], origin)
 	}
+
 	return out.String()
 }
 
 func goCommand(t *testing.T, args ...string) string {
 	t.Helper()
+
 	var complaints strings.Builder
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Stderr = &complaints

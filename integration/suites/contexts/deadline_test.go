@@ -38,12 +38,24 @@ func TestABusyRunAnswersByTheDeadline(t *testing.T) {
 			for i := range 3 {
 				run := Slow.At(c.Silo(i), "busy")
 				for name, call := range map[string]func(context.Context) error{
-					"Status": func(ctx context.Context) error { _, err := run.Status(ctx); return err },
-					"Data":   func(ctx context.Context) error { _, err := run.Data(ctx); return err },
-					"Wait":   func(ctx context.Context) error { _, err := run.Wait(ctx); return err },
-					"Start":  func(ctx context.Context) error { return run.Start(ctx, Run{}) },
+					"Status": func(ctx context.Context) error {
+						_, err := run.Status(ctx)
+						return err
+					},
+					"Data": func(ctx context.Context) error {
+						_, err := run.Data(ctx)
+						return err
+					},
+					"Wait": func(ctx context.Context) error {
+						_, err := run.Wait(ctx)
+						return err
+					},
+					"Start": func(ctx context.Context) error { return run.Start(ctx, Run{}) },
 					"Status in a transaction": func(ctx context.Context) error {
-						return txn.Atomic(ctx, c.Silo(i), func(ctx context.Context) error { _, err := run.Status(ctx); return err })
+						return txn.Atomic(ctx, c.Silo(i), func(ctx context.Context) error {
+							_, err := run.Status(ctx)
+							return err
+						})
 					},
 				} {
 					calls.Go(func() {
@@ -53,8 +65,10 @@ func TestABusyRunAnswersByTheDeadline(t *testing.T) {
 					})
 				}
 			}
+
 			time.Sleep(time.Second)
 		}
+
 		calls.Wait()
 
 		_, err := Slow.At(c, "busy").Wait(t.Context())

@@ -169,7 +169,7 @@ func runScenarios(t *testing.T, from grains.Caller, place Place, mode Mode) []*S
 	return all
 }
 
-// checkInherited checks a cell that says whether the code gets something from its caller.
+// checkInherited checks a cell that reports whether the code gets something from its caller.
 func checkInherited(t *testing.T, cell, callers, own string) {
 	switch cell {
 	case "caller's":

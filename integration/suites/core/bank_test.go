@@ -28,9 +28,11 @@ func within(t *testing.T, d time.Duration) context.Context {
 // A turn that waits for a call which comes back to it would wait for ever.
 func TestCyclesAreRefusedByName(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, bank.Grains())
 	ctx := within(t, 30*time.Second)
 	require.NoError(t, bank.GetAccount(c, "a").Call(ctx, []bank.AccountID{"b", "c"}))
+
 	for _, path := range [][]bank.AccountID{{"a"}, {"b", "a"}, {"b", "c", "d", "e", "b"}} {
 		err := bank.GetAccount(c, "a").Call(ctx, path)
 		require.ErrorIs(t, err, grains.ErrCycle)
@@ -40,6 +42,7 @@ func TestCyclesAreRefusedByName(t *testing.T) {
 
 func TestStateOutsideItsBlock(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 1, bank.Grains())
 	texts, err := bank.GetAccount(c, "a").Outside(within(t, 30*time.Second))
 	require.NoError(t, err)
@@ -53,25 +56,30 @@ func TestStateOutsideItsBlock(t *testing.T) {
 // where the call that was not executed was made by a grain that the block had called.
 func TestABlockThatWasNotServed(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: bank.Grains(), Queue: 1})
 	ctx, free := context.WithCancel(within(t, 60*time.Second))
 	defer free()
+
 	busy := bank.GetAccount(c, "busy")
 	refused := make(chan error, 3) // one for each call
 	for range 3 {                  // one has the turn, one waits for it, and there is no room for the third
 		go func() { refused <- busy.Wait(ctx) }()
 	}
+
 	require.ErrorIs(t, <-refused, grains.ErrOverloaded)
 
 	_, err := bank.GetAccount(c, "alice").Transfer(ctx, "busy", 1, "")
 	require.ErrorIs(t, err, txn.ErrAborted)
 	require.NotErrorIs(t, err, grains.ErrNotExecuted, "the method was")
+
 	err = txn.Atomic(ctx, c, func(ctx context.Context) error {
 		_, err := bank.GetAccount(c, "alice").Transfer(ctx, "busy", 1, "")
 		require.NotErrorIs(t, err, txn.ErrAborted, "the function may go on, and what was done counts")
 		return err
 	})
 	require.ErrorIs(t, err, txn.ErrAborted)
+
 	_, err = bank.GetAccount(c, "alice").Transfer(ctx, "bob", 1, "")
 	require.ErrorIs(t, err, bank.ErrNoMoney)
 	require.NotErrorIs(t, err, txn.ErrAborted)
@@ -79,21 +87,25 @@ func TestABlockThatWasNotServed(t *testing.T) {
 
 func TestABlockIsAllOrNothing(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, bank.Grains())
 	ctx := within(t, 60*time.Second)
 	_, err := bank.GetAccount(c, "rich").Deposit(ctx, 100)
 	require.NoError(t, err)
+
 	for i := range 10 {
 		to := bank.AccountID(fmt.Sprintf("poor-%d", i))
 		left, err := bank.GetAccount(c, "rich").Transfer(ctx, to, 10, fmt.Sprint(i))
 		require.NoError(t, err)
 		require.EqualValues(t, 100-10*(i+1), left)
+
 		_, err = bank.GetAccount(c, "rich").Transfer(ctx, to, 1000, "too much")
 		require.ErrorIs(t, err, bank.ErrNoMoney)
 		b, err := bank.GetAccount(c, to).Balance(ctx)
 		require.NoError(t, err)
 		require.EqualValues(t, 10, b, "the deposit of a transfer that was refused is undone")
 	}
+
 	// The variables have followed the blocks that committed, on every silo.
 	for i := range 3 {
 		s := c.Silo(i)
@@ -101,11 +113,13 @@ func TestABlockIsAllOrNothing(t *testing.T) {
 			notes, err := bank.Journal.At(s, "rich").All(ctx)
 			require.NoError(t, err)
 			require.Len(t, slices.Collect(notes), 10)
+
 			n, err := bank.Sent.At(s, "rich").Value(ctx)
 			require.NoError(t, err)
 			require.EqualValues(t, 10, n)
 		}, 10*time.Second, 10*time.Millisecond)
 	}
+
 	// A block may be begun outside any grain, too, and be given up.
 	gaveUp := errors.New("changed my mind")
 	err = txn.Atomic(ctx, c, func(ctx context.Context) error {
@@ -115,9 +129,11 @@ func TestABlockIsAllOrNothing(t *testing.T) {
 		if _, err := bank.GetAccount(c, "poor-1").Deposit(ctx, -5); err != nil {
 			return err
 		}
+
 		return gaveUp
 	})
 	require.ErrorIs(t, err, gaveUp)
+
 	for _, id := range []bank.AccountID{"poor-0", "poor-1"} {
 		b, err := bank.GetAccount(c, id).Balance(ctx)
 		require.NoError(t, err)
@@ -128,6 +144,7 @@ func TestABlockIsAllOrNothing(t *testing.T) {
 // Transfers to and fro between few accounts: every order of locks and turns that could deadlock occurs.
 func TestContendedTransfersConserveMoney(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, bank.Grains())
 	ctx := within(t, 120*time.Second)
 	const accounts, callers, each = 5, 16, 15
@@ -136,6 +153,7 @@ func TestContendedTransfersConserveMoney(t *testing.T) {
 		_, err := bank.GetAccount(c, id(i)).Deposit(ctx, 1000)
 		require.NoError(t, err)
 	}
+
 	var wg sync.WaitGroup
 	var moved atomic.Int64
 	for n := range callers {
@@ -154,6 +172,7 @@ func TestContendedTransfersConserveMoney(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	var sum int64
 	for i := range accounts {
@@ -162,6 +181,7 @@ func TestContendedTransfersConserveMoney(t *testing.T) {
 		require.GreaterOrEqual(t, b, int64(0))
 		sum += b
 	}
+
 	require.EqualValues(t, accounts*1000, sum)
 	require.EventuallyWithT(t, func(t *assertT) {
 		var sent int64
@@ -170,6 +190,7 @@ func TestContendedTransfersConserveMoney(t *testing.T) {
 			require.NoError(t, err)
 			sent += n
 		}
+
 		require.Equal(t, moved.Load(), sent, "every committed transfer counts once")
 	}, 20*time.Second, 20*time.Millisecond)
 }

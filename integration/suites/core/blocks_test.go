@@ -148,22 +148,26 @@ func changes() []change {
 // Of two blocks in a row the later wins, whatever replica they are prepared at, and each block sees what it did.
 func TestBlocksChangeVariablesInOrder(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, orderKinds())
 	places := []grains.Caller{c.Silo(0), c.Silo(1), c.Client}
 	for _, v := range changes() {
 		t.Run(v.name, func(t *testing.T) {
 			t.Parallel()
+
 			ctx := within(t, time.Minute)
 			read := func(ctx context.Context, at variable.Place, want string) {
 				got, err := v.read(ctx, at)
 				require.NoError(t, err)
 				require.Equal(t, want, got)
 			}
+
 			for i := range 20 {
 				one, two := places[i%3], places[i/3%3]
 				require.NoError(t, txn.Atomic(ctx, one, func(ctx context.Context) error { return v.first(ctx, one) }))
 				require.NoError(t, txn.Atomic(ctx, two, func(ctx context.Context) error { return v.then(ctx, two) }))
 				read(ctx, two, v.two)
+
 				require.NoError(t, txn.Atomic(ctx, two, func(ctx context.Context) error {
 					require.NoError(t, v.first(ctx, two))
 					read(ctx, two, v.one)
@@ -171,6 +175,7 @@ func TestBlocksChangeVariablesInOrder(t *testing.T) {
 					read(ctx, two, v.two)
 					return nil
 				}))
+
 				read(ctx, two, v.two)
 			}
 		})

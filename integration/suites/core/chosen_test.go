@@ -27,6 +27,7 @@ func activations(c *graintest.Cluster, kind string) (at [3]int) {
 			at[i] = s.Stats().Activations[kind]
 		}
 	}
+
 	return at
 }
 
@@ -88,6 +89,7 @@ func TestFirstCallsFromAllSilosReachOneActivation(t *testing.T) {
 				})
 			}
 		}
+
 		callers.Wait()
 		countSessions(t, c, placed.Counts{Saved: 4, InMemory: 4})
 
@@ -102,9 +104,11 @@ func TestLeastLoadedPlacementEvensOutActivations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 3, placed.Grains())
 		countSessions(t, c.Silo(0), placed.Counts{Saved: 1, InMemory: 1})
+
 		for key := range int64(2 * sessions) {
 			require.NoError(t, placed.GetJob([]grains.Caller{c, c.Silo(0)}[key%2], key).Run(t.Context()))
 		}
+
 		require.Equal(t, [3]int{0, sessions, sessions}, activations(c, "placed.Job"))
 	})
 }
@@ -129,22 +133,26 @@ func TestChosenSlotsUnderFaults(t *testing.T) {
 								assert.NotContains(t, err.Error(), state.ErrChanged.Error())
 							}
 						}
+
 						time.Sleep(200 * time.Millisecond)
 					}
 				})
 			}
+
 			callers.Wait()
 		},
 		func(ctx context.Context, c *graintest.Cluster) error {
 			for key, count := range twice.Range {
 				return fmt.Errorf("session %v acknowledged call %v twice", key, count)
 			}
+
 			for key := range int64(50) {
 				got, err := placed.GetSession(c, key).Count(ctx)
 				if _, was := acknowledged.Load([2]int64{key, got.Saved}); err != nil || was {
 					return fmt.Errorf("session %d counts %d once more, or fails: %v", key, got.Saved, err)
 				}
 			}
+
 			return nil
 		})
 }
@@ -155,6 +163,7 @@ func TestAuthorizeIsAskedAboutGrainsWithChosenSlots(t *testing.T) {
 		deny := func(context.Context, grains.Call) error { return errors.New("no") }
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: placed.Grains(), Authorize: deny})
 		countSessions(t, c.Silo(1), placed.Counts{Saved: 1, InMemory: 1})
+
 		for key := range int64(2 * sessions) { // half of them are new
 			_, err := placed.GetSession(c, key).Count(t.Context())
 			require.ErrorIs(t, err, grains.ErrDenied)

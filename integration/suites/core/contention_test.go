@@ -38,10 +38,12 @@ func (b smallBank) run(ctx context.Context, t *testing.T, c *graintest.Cluster) 
 	for caller := range b.callers {
 		all.Go(func() {
 			r := rand.New(rand.NewPCG(1, uint64(caller)))
-			zipf, transfer := rand.NewZipf(r, 1.5, 1, accounts), shop.Account.Transfer
+			zipf := rand.NewZipf(r, 1.5, 1, accounts)
+			transfer := shop.Account.Transfer
 			if b.planned {
 				transfer = shop.Account.TransferPlanned
 			}
+
 			for ; ctx.Err() == nil; time.Sleep(untilRush()) {
 				var ids []shop.AccountID
 				for len(ids) < 4 {
@@ -53,6 +55,7 @@ func (b smallBank) run(ctx context.Context, t *testing.T, c *graintest.Cluster) 
 						ids = append(ids, id)
 					}
 				}
+
 				if n, err := transfer(shop.GetAccount(c, ids[0]), ctx, 0, ids[1:]); err == nil {
 					tries.Add(n)
 					commits.Add(1)
@@ -60,6 +63,7 @@ func (b smallBank) run(ctx context.Context, t *testing.T, c *graintest.Cluster) 
 			}
 		})
 	}
+
 	all.Wait()
 	t.Logf("%d commits in %d attempts", commits.Load(), tries.Load())
 }
@@ -73,7 +77,12 @@ func contentionWarnings(t *testing.T, c *graintest.Cluster) []string {
 func TestTheStatusSaysWhenADirectiveWouldHelp(t *testing.T) {
 	t.Parallel()
 	for name, b := range map[string]smallBank{
-		"skew":            {kinds: shop.Grains(), callers: 32, skewed: true, advice: `.* has Config\.FixedPlacement\. .* //grain:place ledger [^.]*\. If .* txn\.Planned`},
+		"skew": {
+			kinds:   shop.Grains(),
+			callers: 32,
+			skewed:  true,
+			advice:  `.* has Config\.FixedPlacement\. .* //grain:place ledger [^.]*\. If .* txn\.Planned`,
+		},
 		"a low rate":      {kinds: shop.Grains(), callers: 4, skewed: true},
 		"uniform":         {kinds: shop.Grains(), callers: 32},
 		"a failover":      {kinds: shop.Grains(), callers: 32, failover: true},
@@ -86,29 +95,37 @@ func TestTheStatusSaysWhenADirectiveWouldHelp(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: b.kinds, FixedPlacement: !b.follows})
 				c.Settle()
+
 				for i := range 3 {
 					c.Delay(i, (i+1)%3, time.Millisecond)
 					c.Delay((i+1)%3, i, time.Millisecond)
 				}
+
 				ctx, stop := context.WithCancel(t.Context())
 				var load sync.WaitGroup
 				load.Go(func() { b.run(ctx, t, c) })
 				defer load.Wait()
 				defer stop()
+
 				for i := range 5 {
 					if i == 1 && b.failover {
 						c.Kill(siloAt(t, ledgerLeader(t, c)))
 					}
-					if time.Sleep(5 * time.Second); b.advice == "" || i == 0 {
+
+					time.Sleep(5 * time.Second)
+					if b.advice == "" || i == 0 {
 						require.Empty(t, contentionWarnings(t, c))
 					}
 				}
+
 				if b.advice == "" {
 					return
 				}
+
 				warnings := contentionWarnings(t, c)
 				require.Len(t, warnings, 1)
 				require.Regexp(t, `^transaction shop\.Account: its transactions keep aborting each other \(.*\)\. `+b.advice, warnings[0])
+
 				stop()
 				time.Sleep(11 * time.Second)
 				require.Empty(t, contentionWarnings(t, c))

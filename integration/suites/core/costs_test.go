@@ -30,14 +30,17 @@ var receivedMessages = regexp.MustCompile(`(?m)^martinelli_received_messages_tot
 func (p *powered) costs() (c costs) {
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
+
 	for _, s := range p.silos {
 		metrics := httptest.NewRecorder()
 		s.Handler().ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+
 		for _, found := range receivedMessages.FindAllStringSubmatch(metrics.Body.String(), -1) {
 			n, _ := strconv.ParseFloat(found[1], 64) // digits
 			c.messages += n
 		}
 	}
+
 	return costs{c.messages, float64(p.disk.Syncs()), float64(memory.Mallocs)}
 }
 
@@ -56,15 +59,19 @@ func TestWhatAPurchaseCosts(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
+
 				p := &powered{t: t, kinds: one.kinds, net: silo.NewNetwork(), disk: silo.NewDisk(), addrs: []string{"a:100", "b:100", "c:100"}}
 				p.start(ctx)
 				defer p.stop()
+
 				c, err := p.net.Connect(ctx, cluster.Config{Silos: strings.Join(p.addrs, ","), Grains: shop.Shared(), Logger: slog.New(slog.DiscardHandler)})
 				require.NoError(t, err)
 				defer c.Close()
+
 				for id := range wallets {
 					require.NoError(t, shop.GetItem(c, shop.ItemID(id)).Put(ctx, purchases, 0))
 				}
+
 				time.Sleep(3 * time.Second) // the lead comes to the grains
 				var before costs
 				for i := -wallets; i < purchases; i++ {
@@ -74,12 +81,19 @@ func TestWhatAPurchaseCosts(t *testing.T) {
 					_, err := shop.GetWallet(c, shop.WalletID((i+wallets)%wallets)).Buy(ctx, shop.ItemID((i+wallets+1)%wallets))
 					require.NoError(t, err)
 				}
+
 				after := p.costs()
-				each := costs{(after.messages - before.messages) / purchases, (after.syncs - before.syncs) / purchases, (after.allocations - before.allocations) / purchases}
+				each := costs{
+					(after.messages - before.messages) / purchases,
+					(after.syncs - before.syncs) / purchases,
+					(after.allocations - before.allocations) / purchases,
+				}
+
 				said := fmt.Sprintf("each purchase: %+v", each)
 				t.Log(said)
 				require.LessOrEqual(t, each.messages, one.most.messages, said)
 				require.LessOrEqual(t, each.syncs, one.most.syncs, said)
+
 				if !testing.Short() { // the race detector empties pools
 					require.LessOrEqual(t, each.allocations, one.most.allocations, said)
 				}

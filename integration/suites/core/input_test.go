@@ -29,6 +29,7 @@ import (
 // A port in use is an error that says which port and which setting.
 func TestPortInUse(t *testing.T) {
 	ctx := within(t, 30*time.Second)
+
 	// Two ports in a row: both are taken at first, then the log's alone.
 	addr := porttest.Addr(t)
 	host, first, err := net.SplitHostPort(addr)
@@ -38,6 +39,7 @@ func TestPortInUse(t *testing.T) {
 	next := net.JoinHostPort(host, strconv.Itoa(n+1))
 	messages, err := net.Listen("tcp", addr)
 	require.NoError(t, err)
+
 	log, err := net.Listen("tcp", next)
 	require.NoError(t, err)
 	defer log.Close()
@@ -48,12 +50,14 @@ func TestPortInUse(t *testing.T) {
 		require.ErrorAs(t, err, &inUse)
 		require.Equal(t, taken, inUse.Addr)
 		require.ErrorContains(t, err, "Config.Listen")
+
 		_ = messages.Close()
 	}
 }
 
 func TestAListThatDoesNotFit(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]silo.Config{
 		"one twice": {Advertise: "a:1", Join: "a:1,a:1", Network: silo.NewNetwork()},
 	} {
@@ -62,17 +66,21 @@ func TestAListThatDoesNotFit(t *testing.T) {
 		require.ErrorAs(t, err, &wrong, name)
 		require.ErrorContains(t, err, "Config.Join", name)
 	}
+
 	// Nobody is there to join; the error says who did not answer.
 	alone, stop := context.WithTimeout(t.Context(), 2*time.Second)
 	defer stop()
+
 	_, err := silo.Start(alone, silo.Config{Join: "other:1,another:1", Network: silo.NewNetwork()})
 	var nobody *consensus.NotJoined
 	require.ErrorAs(t, err, &nobody)
 	require.ErrorContains(t, err, "other:1")
 	require.ErrorIs(t, err, context.DeadlineExceeded)
+
 	// The others never come: the error says who.
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
+
 	_, err = silo.Start(ctx, silo.Config{Advertise: "a:1", Join: "a:1,b:1", Network: silo.NewNetwork()})
 	var missing *consensus.NotFounded
 	require.ErrorAs(t, err, &missing)
@@ -82,11 +90,13 @@ func TestAListThatDoesNotFit(t *testing.T) {
 
 func TestKindsThatDoNotFit(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 30*time.Second)
 	_, err := silo.Start(ctx, silo.Config{Grains: append(bank.Grains(), bank.Shared()...)})
 	var wrong *silo.ConfigError
 	require.ErrorAs(t, err, &wrong)
 	require.ErrorContains(t, err, `"bank.journal" is listed twice`)
+
 	_, err = cluster.Connect(ctx, cluster.Config{Silos: "127.0.0.1:1", Grains: append(bank.Shared(), bank.Shared()...)})
 	require.ErrorContains(t, err, `"bank.journal" is listed twice`)
 
@@ -97,9 +107,11 @@ func TestKindsThatDoNotFit(t *testing.T) {
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
 		require.ErrorContains(t, err, "bank.Account/a.Balance")
 		require.ErrorContains(t, err, "Config.Grains")
+
 		err = variable.By[string](variable.Set[string]("nobody's")).At(at, "x").Add(ctx, "y")
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
 		require.ErrorContains(t, err, "nobody's/x")
+
 		_, err = dataflow.On(at, flow.Input[string]("nobody's-view")).All(ctx)
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
 		require.ErrorContains(t, err, "nobody's-view")
@@ -109,6 +121,7 @@ func TestKindsThatDoNotFit(t *testing.T) {
 // What is over the limit is refused by type, and nothing of it is done.
 func TestOverTheLimit(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, bank.Grains())
 	ctx := within(t, 60*time.Second)
 	_, err := bank.GetAccount(c, "a").Deposit(ctx, 10)
@@ -116,36 +129,44 @@ func TestOverTheLimit(t *testing.T) {
 	huge := strings.Repeat("x", 2<<20)
 	_, err = bank.GetAccount(c, "a").Transfer(ctx, "b", 1, huge)
 	require.ErrorIs(t, err, grains.ErrTooLarge)
+
 	for i := range 3 { // in a grain's own process the arguments are no message; the block's entry is one
 		_, err = bank.GetAccount(c.Silo(i), "a").Transfer(ctx, "b", 1, strings.Repeat("x", 6<<20))
 		require.Error(t, err)
 	}
+
 	for id, want := range map[bank.AccountID]int64{"a": 10, "b": 0} {
 		b, err := bank.GetAccount(c, id).Balance(ctx)
 		require.NoError(t, err)
 		require.Equal(t, want, b)
 	}
+
 	n, err := bank.Sent.At(c, "a").Value(ctx)
 	require.NoError(t, err)
 	require.Zero(t, n)
+
 	err = bank.Journal.At(c, "a").Add(ctx, huge)
 	require.ErrorIs(t, err, grains.ErrTooLarge)
 }
 
 func TestNobodyAnswers(t *testing.T) {
 	t.Parallel()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
+
 	_, err := cluster.Connect(ctx, cluster.Config{Silos: "nobody:1", Network: &actor.Network{}})
 	var none *cluster.NoSilo
 	require.ErrorAs(t, err, &none)
 	require.ErrorContains(t, err, "nobody:1")
+
 	_, err = cluster.Connect(ctx, cluster.Config{})
 	require.ErrorContains(t, err, "Config.Silos")
 }
 
 func TestConfigsThatCannotWork(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]silo.Config{
 		"MaxMessage": {MaxMessage: -1},
 		"Silence":    {Silence: -1},
@@ -160,6 +181,7 @@ func TestConfigsThatCannotWork(t *testing.T) {
 		require.ErrorAs(t, err, &wrong, name)
 		require.Equal(t, name, wrong.Field)
 	}
+
 	for _, c := range []cluster.Config{{Silos: "10.0.0.1:7930"}, {Silos: "127.0.0.1:7930", Listen: ":0"}} {
 		_, err := cluster.Connect(within(t, 10*time.Second), c)
 		var wrong *cluster.ConfigError
@@ -167,6 +189,7 @@ func TestConfigsThatCannotWork(t *testing.T) {
 		require.Equal(t, "TLS", wrong.Field)
 		require.ErrorContains(t, err, "TrustNetwork")
 	}
+
 	_, err := cluster.Connect(within(t, 10*time.Second), cluster.Config{Silos: "http://10.0.0.1"})
 	require.ErrorContains(t, err, "Config.Silos")
 }
@@ -180,6 +203,7 @@ func TestAfterTheEnd(t *testing.T) {
 		s := c.Silo(0)
 		require.NoError(t, c.Close())
 		require.NoError(t, s.Stop(ctx))
+
 		for _, at := range []grains.Caller{c, s} {
 			began := time.Now()
 			_, err := bank.GetAccount(at, "a").Deposit(ctx, 1)

@@ -23,7 +23,8 @@ func TestJournals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: saved.Grains(), IdleAfter: time.Second})
-		ctx, r := t.Context(), rand.New(rand.NewPCG(1, 2))
+		ctx := t.Context()
+		r := rand.New(rand.NewPCG(1, 2))
 		book := saved.GetBook(c, "cash")
 		var want []saved.Entry
 		var sum int64
@@ -34,20 +35,25 @@ func TestJournals(t *testing.T) {
 				if r.IntN(20) == 0 {
 					entries[i].Text += strings.Repeat("x", 20_000) // a segment is full by its bytes, too
 				}
+
 				want = append(want, entries[i])
 				sum += entries[i].Cents
 			}
+
 			balance, err := book.Enter(ctx, entries)
 			require.NoError(t, err)
 			require.Equal(t, saved.Balance{Cents: sum, Entries: int64(len(want))}, balance)
+
 			if round%7 == 0 {
 				time.Sleep(5 * time.Second) // the grain leaves memory
 			}
+
 			if round == 30 {
 				c.Kill(1)
 				time.Sleep(10 * time.Second)
 				c.Restart(1)
 			}
+
 			from := r.IntN(len(want) + 2)
 			found, err := book.Since(ctx, uint64(from))
 			require.NoError(t, err)
@@ -57,6 +63,7 @@ func TestJournals(t *testing.T) {
 				require.Equal(t, want[from:], found)
 			}
 		}
+
 		require.Greater(t, len(want), 200)
 	})
 }
@@ -64,8 +71,10 @@ func TestJournals(t *testing.T) {
 // What is too large to be saved changes nothing.
 func TestJournalsRefuseWhatIsTooLarge(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.StartWith(t, graintest.Config{Silos: 1, Grains: saved.Grains(), MaxMessage: 200_000})
-	ctx, book := t.Context(), saved.GetBook(c, "cash")
+	ctx := t.Context()
+	book := saved.GetBook(c, "cash")
 	enter := func(bytes int) error {
 		_, err := book.Enter(ctx, []saved.Entry{{Text: strings.Repeat("x", bytes/2), Cents: 1}, {Text: strings.Repeat("x", bytes/2), Cents: 1}})
 		return err
@@ -73,6 +82,7 @@ func TestJournalsRefuseWhatIsTooLarge(t *testing.T) {
 	require.NoError(t, enter(60_000))
 	require.ErrorContains(t, enter(190_000), "the limit is 2") // with what is in the segment
 	require.NoError(t, enter(100_000))
+
 	balance, err := book.Balance(ctx)
 	require.NoError(t, err)
 	require.Equal(t, saved.Balance{Cents: 4, Entries: 4}, balance)
@@ -95,14 +105,17 @@ func TestAJournalGoesOnAfterAFailedAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{Grains: saved.Grains(), States: &doubtful{}, IdleAfter: time.Second})
 		for name, text := range map[string]string{"in doubt": "doubt", "in doubt and full": strings.Repeat("doubt", 20_000), "fold": "panic"} {
-			book, one := saved.GetBook(c, name), saved.Entry{Cents: 1}
+			book := saved.GetBook(c, name)
+			one := saved.Entry{Cents: 1}
 			_, err := book.Enter(t.Context(), []saved.Entry{one})
 			require.NoError(t, err)
 			_, err = book.Enter(t.Context(), []saved.Entry{{Cents: 100}, {Text: text}})
 			require.Error(t, err, name)
+
 			before, err := book.Enter(t.Context(), []saved.Entry{one})
 			require.NoError(t, err, name)
 			require.Equal(t, saved.Balance{Cents: 2, Entries: 2}, before, name)
+
 			time.Sleep(3 * time.Second) // the grain leaves memory
 			after, err := book.Balance(t.Context())
 			require.NoError(t, err, name)

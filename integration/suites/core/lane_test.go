@@ -39,12 +39,14 @@ func collide(t *testing.T, c grains.Caller, each int) float64 {
 					if err := shop.GetAccount(c, shop.AccountID(ids[0])).Credit(ctx, -1); err != nil {
 						return err
 					}
+
 					time.Sleep(100 * time.Microsecond)
 					return shop.GetAccount(c, shop.AccountID(ids[1])).Credit(ctx, 1)
 				}))
 			}
 		})
 	}
+
 	all.Wait()
 	return float64(tries.Load()) / float64(callers*each)
 }
@@ -55,6 +57,7 @@ func sumOfAccounts(t *testing.T, c grains.Caller) (sum int64) {
 		require.NoError(t, err)
 		sum += balance
 	}
+
 	return sum
 }
 
@@ -74,10 +77,12 @@ func TestBlocksThatCollideTakeTheLane(t *testing.T) {
 				return nil
 			}))
 		})
+
 		<-hung
 		began := time.Now()
 		require.Equal(t, 1.0, collide(t, c.Silo(0), 1))
 		require.Less(t, time.Since(began), 100*time.Millisecond, "a block that hangs has left the lane")
+
 		close(resume)
 		hanging.Wait()
 		require.Zero(t, sumOfAccounts(t, c))
@@ -87,6 +92,7 @@ func TestBlocksThatCollideTakeTheLane(t *testing.T) {
 // Eight calls come to one grain at once, far from the leader. They share the time of a commit only if nobody can notice.
 func TestATurnEndsAtSubmission(t *testing.T) {
 	t.Parallel()
+
 	deposit := func(ctx context.Context, c grains.Caller, id, _ int64) error {
 		return shop.GetWallet(c, shop.WalletID(id)).Deposit(ctx, 1)
 	}
@@ -110,30 +116,37 @@ func TestATurnEndsAtSubmission(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				const calls, delay = 8, 20 * time.Millisecond
-				ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Incoming: one.incoming, FixedPlacement: true})
+				ctx := t.Context()
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Incoming: one.incoming, FixedPlacement: true})
 				leader := ledgerLeader(t, c)
 				at := func(ref interface{ GrainID() grains.ID }) string {
 					m, _ := c.View().Owner(ref.GrainID())
 					return m.Addr
 				}
+
 				var id, item int64
 				for at(shop.GetWallet(c, shop.WalletID(id))) == leader || at(shop.GetSheet(c, id)) == leader {
 					id++
 				}
+
 				for at(shop.GetItem(c, shop.ItemID(item))) != at(shop.GetWallet(c, shop.WalletID(id))) {
 					item++
 				}
+
 				require.NoError(t, shop.GetItem(c, shop.ItemID(item)).Put(ctx, 100, 0))
 				require.NoError(t, one.call(ctx, c, id, item))
+
 				for i := range 3 {
 					c.Delay(i, (i+1)%3, delay)
 					c.Delay((i+1)%3, i, delay)
 				}
+
 				began := time.Now()
 				var all sync.WaitGroup
 				for range calls {
 					all.Go(func() { assert.NoError(t, one.call(ctx, c, id, item)) })
 				}
+
 				all.Wait()
 				commits := int(time.Since(began) / (2 * delay))
 				if one.ends {
@@ -176,8 +189,10 @@ func TestCallsWithoutTheTurnCountInTheQueue(t *testing.T) {
 					assert.ErrorIs(t, err, grains.ErrOverloaded)
 				}
 			})
+
 			synctest.Wait()
 		}
+
 		all.Wait()
 		require.EqualValues(t, 1+queue, served.Load())
 	})
@@ -195,6 +210,7 @@ func TestAnErasureWaitsForACallWithoutTheTurn(t *testing.T) {
 		done, err := data.Erase(t.Context(), []cluster.EraseKey{{Kind: "shop.Wallet", Key: fmt.Sprint(id)}}, cluster.EraseOptions{})
 		require.NoError(t, err)
 		require.True(t, done.Erased)
+
 		deposit.Wait()
 		purse, err := shop.GetWallet(c, id).Purse(t.Context())
 		require.NoError(t, err)
@@ -214,6 +230,7 @@ func (e *edited) Credit(ctx context.Context, wallet int64) error {
 		editedOverlaps.Add(1)
 	}
 	defer editedRuns.Add(-1)
+
 	deposit := func(ctx context.Context) error { return shop.GetWallet(e, shop.WalletID(wallet)).Deposit(ctx, 1) }
 	return errors.Join(txn.Atomic(ctx, e, deposit), txn.Atomic(ctx, e, deposit))
 }
@@ -242,15 +259,19 @@ func overlapsOfEdited(t *testing.T, options wire.KindOptions, primed bool) int64
 			account = shop.GetAccount(c, id)
 			at, _ = c.View().Owner(account.GrainID())
 		}
+
 		if primed {
 			require.NoError(t, account.Credit(t.Context(), int64(wallet)))
 		}
+
 		var all sync.WaitGroup
 		for range 4 {
 			all.Go(func() { assert.NoError(t, account.Credit(t.Context(), int64(wallet))) })
 		}
+
 		all.Wait()
 	})
+
 	return editedOverlaps.Load()
 }
 

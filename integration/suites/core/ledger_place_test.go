@@ -25,6 +25,7 @@ func ledgerLeader(t *testing.T, c *graintest.Cluster) string {
 // awaitTogether waits until each slot of the accounts is on the silo that leads its ledger, and returns the silo of the first.
 func awaitTogether(t *testing.T, c *graintest.Cluster) int {
 	t.Helper()
+
 	c.Settle()
 	ctx := t.Context()
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
@@ -36,10 +37,12 @@ func awaitTogether(t *testing.T, c *graintest.Cluster) int {
 			if n := table.Ledgers().OfSlot(slot); n > 0 {
 				leader = r.Ledgers[n-1].Leader
 			}
+
 			m, _ := table.OwnerOfSlot("shop.Account", slot)
 			require.Equal(t, leader, m.Addr, "slot %d", slot)
 		}
 	}, 20*time.Second, 250*time.Millisecond)
+
 	m, _ := c.View().OwnerOfSlot("shop.Account", 0)
 	return siloAt(t, m.Addr)
 }
@@ -57,10 +60,12 @@ func TestGrainsStayWhereTheirLedgerLeads(t *testing.T) {
 		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Ledgers: ledgers, FixedPlacement: true})
+				ctx := t.Context()
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Ledgers: ledgers, FixedPlacement: true})
 				for id := range shop.AccountID(busyAccounts) {
 					require.NoError(t, shop.GetAccount(c, id).Credit(ctx, busyFunds))
 				}
+
 				over := make(chan struct{})
 				var paying sync.WaitGroup
 				for id := range shop.AccountID(busyAccounts) {
@@ -75,13 +80,18 @@ func TestGrainsStayWhereTheirLedgerLeads(t *testing.T) {
 						}
 					})
 				}
-				stop := sync.OnceFunc(func() { close(over); paying.Wait() })
+
+				stop := sync.OnceFunc(func() {
+					close(over)
+					paying.Wait()
+				})
 				defer stop()
 
 				for i := range 3 {
 					require.False(t, c.View().WithLedger("shop.Account"))
 					c.Upgrade(i, shop.WithLedger())
 				}
+
 				drained := awaitTogether(t, c)
 				require.NoError(t, c.Stop(ctx, drained))
 				awaitTogether(t, c)
@@ -94,6 +104,7 @@ func TestGrainsStayWhereTheirLedgerLeads(t *testing.T) {
 				c.Upgrade(killed, shop.Grains())
 				c.Settle()
 				require.False(t, c.View().WithLedger("shop.Account"), "a rollback spreads them")
+
 				stop()
 				require.EqualValues(t, busyAccounts*busyFunds, sumOfAccounts(t, c))
 			})

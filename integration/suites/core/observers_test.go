@@ -51,11 +51,13 @@ func joins(t *testing.T, ctx context.Context, at grains.Caller, l *listener, roo
 
 func TestObserversAreToldInOrder(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 2, crowd.Grains(nil))
 	ctx := within(t, time.Minute)
 	var onClient, onSilo listener
 	ref, _ := joins(t, ctx, c, &onClient, "lobby", 0)
 	joins(t, ctx, c.Silo(1), &onSilo, "lobby", 0)
+
 	var want []string
 	for i := range 100 {
 		n, err := crowd.GetRoom(c, "lobby").Say(ctx, "ann", fmt.Sprint(i))
@@ -63,6 +65,7 @@ func TestObserversAreToldInOrder(t *testing.T) {
 		require.Equal(t, 2, n)
 		want = append(want, fmt.Sprint("ann: ", i))
 	}
+
 	require.NoError(t, crowd.GetRoom(c, "lobby").Leave(ctx, ref))
 	require.NoError(t, crowd.GetRoom(c, "lobby").Close(ctx))
 	require.Eventually(t, func() bool { return len(onSilo.heard()) == 101 && len(onClient.heard()) == 100 }, 10*time.Second, time.Millisecond)
@@ -72,22 +75,26 @@ func TestObserversAreToldInOrder(t *testing.T) {
 
 func TestASubscriptionLivesOnWhenTheGrainMoves(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, crowd.Grains(nil))
 	ctx := within(t, time.Minute)
 	var l listener
 	joins(t, ctx, c, &l, "lobby", time.Hour)
 	owner, ok := c.View().Owner(crowd.GetRoom(c, "lobby").GrainID())
 	require.True(t, ok)
+
 	for i := range 3 {
 		if c.Silo(i).Addr() == owner.Addr {
 			c.Kill(i)
 			break
 		}
 	}
+
 	require.Eventually(t, func() bool {
 		n, err := crowd.GetRoom(c, "lobby").Say(ctx, "ann", "still here?")
 		return err == nil && n == 1
 	}, 30*time.Second, time.Millisecond)
+
 	require.Eventually(t, func() bool { return len(l.heard()) > 0 }, 10*time.Second, time.Millisecond)
 }
 
@@ -103,17 +110,20 @@ func TestObserversThatAreGoneAreDropped(t *testing.T) {
 		_, stop := joins(t, ctx, c, &stops, "lobby", 0)
 		joins(t, ctx, c, &expires, "lobby", 5*time.Second)
 		joins(t, ctx, c, &stays, "lobby", 0)
+
 		left := func() int {
 			n, err := room.Say(ctx, "ann", "who is here?")
 			require.NoError(t, err)
 			return n
 		}
 		require.Equal(t, 4, left())
+
 		stop()
 		time.Sleep(time.Second) // of the test's clock
 		left()
 		time.Sleep(time.Second)
 		require.Equal(t, 3, left())
+
 		time.Sleep(5 * time.Second)
 		require.Equal(t, 2, left())
 		c.Kill(other)
@@ -123,6 +133,7 @@ func TestObserversThatAreGoneAreDropped(t *testing.T) {
 		left()
 		time.Sleep(time.Second)
 		require.Equal(t, 1, left())
+
 		synctest.Wait()
 		require.Len(t, stays.heard(), 7, "one for each time that somebody spoke")
 	})
@@ -130,15 +141,18 @@ func TestObserversThatAreGoneAreDropped(t *testing.T) {
 
 func TestAGrainObservesInItsTurns(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 2, crowd.Grains(nil))
 	ctx := within(t, time.Minute)
 	for _, key := range []string{"a", "b", "c", "d"} { // on both silos
 		require.NoError(t, crowd.GetRoom(c, key).Follow(ctx, "lobby"))
 	}
+
 	for range 100 {
 		_, err := crowd.GetRoom(c, "lobby").Say(ctx, "ann", "hello")
 		require.NoError(t, err)
 	}
+
 	for _, key := range []string{"a", "b", "c", "d"} {
 		require.Eventually(t, func() bool {
 			n, err := crowd.GetRoom(c, key).Heard(ctx)
@@ -150,13 +164,17 @@ func TestAGrainObservesInItsTurns(t *testing.T) {
 
 func TestClientsObserveOverTheNetwork(t *testing.T) {
 	t.Parallel()
-	ctx, addr := within(t, time.Minute), porttest.Addr(t)
+
+	ctx := within(t, time.Minute)
+	addr := porttest.Addr(t)
 	s, err := silo.Start(ctx, silo.Config{Grains: crowd.Grains(nil), Listen: addr, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Stop(within(t, time.Minute))) }()
+
 	c, err := cluster.Connect(ctx, cluster.Config{Silos: addr, Grains: crowd.Shared()})
 	require.NoError(t, err)
 	defer c.Close()
+
 	var l listener
 	joins(t, ctx, c, &l, "lobby", 0)
 	_, err = crowd.GetRoom(s, "lobby").Say(ctx, "ann", "hello")
@@ -166,6 +184,7 @@ func TestClientsObserveOverTheNetwork(t *testing.T) {
 
 func TestServicesCallObservers(t *testing.T) {
 	t.Parallel()
+
 	var l listener
 	greeter := silo.Service{Name: "greeter", Run: func(ctx context.Context, c grains.Caller) error {
 		ref, _, err := crowd.ObserveListener(c, &l)
@@ -174,11 +193,13 @@ func TestServicesCallObservers(t *testing.T) {
 		}
 		return ref.Said(ctx, "silo", "hello")
 	}}
+
 	s, err := silo.Start(within(t, time.Minute), silo.Config{
 		Grains: crowd.Grains(nil), Advertise: "a:1", Network: silo.NewNetwork(), Logger: slog.New(slog.DiscardHandler), Services: []silo.Service{greeter},
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Stop(within(t, time.Minute))) }()
+
 	require.Eventually(t, func() bool { return slices.Equal(l.heard(), []string{"silo: hello"}) }, 10*time.Second, time.Millisecond)
 }
 
@@ -195,6 +216,7 @@ func TestAGrainThatRarelyNotifiesDropsObserversToo(t *testing.T) {
 		_, stop := joins(t, t.Context(), c, &stops, "lobby", 0)
 		stop()
 		c.Partition(other)
+
 		var left int
 		for range 4 {
 			time.Sleep(75 * time.Second)
@@ -202,6 +224,7 @@ func TestAGrainThatRarelyNotifiesDropsObserversToo(t *testing.T) {
 			left, err = room.Say(t.Context(), "ann", "who is here?")
 			require.NoError(t, err)
 		}
+
 		require.Equal(t, 1, left)
 	})
 }

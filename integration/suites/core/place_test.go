@@ -16,6 +16,7 @@ import (
 // models says how many of 32 grains each silo has, after each was called from everywhere.
 func models(t *testing.T, c *graintest.Cluster, from ...grains.Caller) (at []int) {
 	t.Helper()
+
 	ctx := within(t, time.Minute)
 	for _, caller := range from {
 		for i := range 32 {
@@ -23,6 +24,7 @@ func models(t *testing.T, c *graintest.Cluster, from ...grains.Caller) (at []int
 			require.NoError(t, err)
 		}
 	}
+
 	for i := range 4 {
 		if s := c.Silo(i); s != nil {
 			at = append(at, s.Stats().Activations["placed.Model"])
@@ -30,12 +32,17 @@ func models(t *testing.T, c *graintest.Cluster, from ...grains.Caller) (at []int
 			at = append(at, -1)
 		}
 	}
+
 	return at
 }
 
 func TestGrainsPlacedByALabelAreOnSilosThatHaveIt(t *testing.T) {
 	t.Parallel()
-	c := graintest.StartWith(t, graintest.Config{Silos: 4, Grains: placed.Grains(), Labels: []map[string]string{1: {"gpu": "a"}, 3: {"gpu": "b", "zone": "us"}}})
+	c := graintest.StartWith(t, graintest.Config{
+		Silos:  4,
+		Grains: placed.Grains(),
+		Labels: []map[string]string{1: {"gpu": "a"}, 3: {"gpu": "b", "zone": "us"}},
+	})
 	at := models(t, c, c, c.Silo(0), c.Silo(1))
 	require.Equal(t, []int{0, 32 - at[3], 0, 32 - at[1]}, at)
 	require.Positive(t, at[1])
@@ -60,7 +67,8 @@ func TestNoSiloHasTheLabel(t *testing.T) {
 	for name, from := range map[string]grains.Caller{"a client": c, "a silo": c.Silo(0)} {
 		_, err := placed.GetCitizen(from, "a").Greet(within(t, time.Minute))
 		require.ErrorIs(t, err, grains.ErrNoSuchKind, name)
-		require.ErrorContains(t, err, `grains of kind placed.Citizen need a silo with the label zone=eu. Start one with "zone": "eu" in its Config.Labels`, name)
+		require.ErrorContains(t, err,
+			`grains of kind placed.Citizen need a silo with the label zone=eu. Start one with "zone": "eu" in its Config.Labels`, name)
 	}
 
 	_, err := placed.GetModel(c, "a").Train(within(t, time.Minute), 1)

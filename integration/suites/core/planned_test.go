@@ -58,8 +58,11 @@ func busyBalances(ctx context.Context, at grains.Caller) (all [busyAccounts]int6
 func (b *busyBank) call(at grains.Caller, r *rand.Rand, kind string) {
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
 	defer cancel()
-	order, amount := r.Perm(busyAccounts), 1+r.Int64N(9)
-	from, to := shop.GetAccount(at, shop.AccountID(order[0])), []shop.AccountID{shop.AccountID(order[1]), shop.AccountID(order[2])}
+
+	order := r.Perm(busyAccounts)
+	amount := 1 + r.Int64N(9)
+	from := shop.GetAccount(at, shop.AccountID(order[0]))
+	to := []shop.AccountID{shop.AccountID(order[1]), shop.AccountID(order[2])}
 	read := func(ctx context.Context) ([busyAccounts]int64, error) { return busyBalances(ctx, at) }
 	var seen [busyAccounts]int64
 	var err error
@@ -85,6 +88,7 @@ func (b *busyBank) call(at grains.Caller, r *rand.Rand, kind string) {
 	case "reading block":
 		seen, err = txn.AtomicValue(ctx, at, read)
 	}
+
 	assert.NoError(b.t, ctx.Err(), "%s has not ended: %v", kind, err)
 	result := "aborted"
 	switch id, hasID := txn.IDOf(err); {
@@ -103,6 +107,7 @@ func (b *busyBank) call(at grains.Caller, r *rand.Rand, kind string) {
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.counts[kind+" "+result]++
 	switch {
 	case result != "committed":
@@ -131,8 +136,16 @@ func (b *busyBank) goesOn(when string) {
 		defer b.mu.Unlock()
 		return maps.Clone(b.counts)
 	}
+
 	before := counts()
-	for _, want := range []string{"planned committed", "plain committed", "failing planned refused", "failing plain refused", "ReadAtomic committed", "reading block committed"} {
+	for _, want := range []string{
+		"planned committed",
+		"plain committed",
+		"failing planned refused",
+		"failing plain refused",
+		"ReadAtomic committed",
+		"reading block committed",
+	} {
 		for began := time.Now(); counts()[want] == before[want]; time.Sleep(100 * time.Millisecond) {
 			require.Less(b.t, time.Since(began), time.Minute, "no %s %s", want, when)
 		}
@@ -146,16 +159,27 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 	for name, ledgers := range map[string]int{"one ledger": 0, "three ledgers": 3} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx, seed := t.Context(), rand.Uint64()
-				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Ledgers: ledgers, FixedPlacement: true, Incoming: []grains.Interceptor{refuseClosed}})
+				ctx := t.Context()
+				seed := rand.Uint64()
+
+				c := graintest.StartWith(t, graintest.Config{
+					Silos:          3,
+					Grains:         shop.Grains(),
+					Ledgers:        ledgers,
+					FixedPlacement: true,
+					Incoming:       []grains.Interceptor{refuseClosed},
+				})
+
 				b := &busyBank{t: t, counts: map[string]int{}}
 				for i := range b.balances {
 					b.balances[i] = busyFunds
 					require.NoError(t, shop.GetAccount(c, shop.AccountID(i)).Credit(ctx, busyFunds))
 				}
+
 				for i := range 9 {
 					c.Delay(i/3, i%3, time.Millisecond) // so that blocks overlap
 				}
+
 				report, err := c.Inspect(ctx, cluster.Inspection{})
 				require.NoError(t, err)
 				var leader int
@@ -168,12 +192,17 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 					over.Store(true)
 					callers.Wait()
 				}
+
 				defer func() {
 					finish()
 					t.Logf("seed %d: %v", seed, b.counts)
 				}()
-				for n, kind := range []string{"planned", "planned", "planned", "planned", "plain", "failing planned", "failing plain", "ReadAtomic", "reading block"} {
-					r, at := rand.New(rand.NewPCG(seed, uint64(n))), []grains.Caller{c, c.Silo((leader + 1) % 3)}
+
+				for n, kind := range []string{
+					"planned", "planned", "planned", "planned", "plain", "failing planned", "failing plain", "ReadAtomic", "reading block",
+				} {
+					r := rand.New(rand.NewPCG(seed, uint64(n)))
+					at := []grains.Caller{c, c.Silo((leader + 1) % 3)}
 					callers.Go(func() {
 						for !over.Load() {
 							time.Sleep(untilRush())
@@ -182,11 +211,14 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 						}
 					})
 				}
+
 				into := time.Duration(1000+seed%20_000) * time.Microsecond
 				inRush := func() { time.Sleep(untilRush() + into) }
+
 				crowd := func(all *sync.WaitGroup, each int) {
 					for n := range 6 {
-						r, at := rand.New(rand.NewPCG(^seed, uint64(n))), c.Silo((leader+1)%3)
+						r := rand.New(rand.NewPCG(^seed, uint64(n)))
+						at := c.Silo((leader + 1) % 3)
 						all.Go(func() {
 							for range each {
 								b.call(at, r, "hot")
@@ -196,6 +228,7 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 				}
 
 				b.goesOn("at first")
+
 				// Blocks without a plan pass a lock on only after a streak of 32 that have queued for it.
 				time.Sleep(untilRush() + rushEvery/3)
 				var streak sync.WaitGroup
@@ -213,6 +246,7 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 				b.goesOn("after the restart")
 				inRush()
 				require.NoError(t, c.Stop(ctx, (leader+2)%3))
+
 				b.goesOn("after the stop")
 				finish()
 

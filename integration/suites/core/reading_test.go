@@ -49,6 +49,7 @@ func atEachNode(t *testing.T, ledgers int, test testAtNode) {
 					at, err = c.Device("alice").Online(t.Context())
 					require.NoError(t, err)
 				}
+
 				test(t, c, at)
 			})
 		})
@@ -72,19 +73,24 @@ func TestReadAtomicShowsAllOrNoneOfABlock(t *testing.T) {
 		})
 		defer wg.Wait()
 		defer stop.Store(true)
+
 		runs := 0
 		both := func(ctx context.Context) (values [2]int64, err error) {
 			runs++
-			if values[0], err = bank.Sent.At(at, "a").Value(ctx); err == nil {
+			values[0], err = bank.Sent.At(at, "a").Value(ctx)
+			if err == nil {
 				time.Sleep(50 * time.Millisecond) // simulated
 				values[1], err = bank.Sent.At(at, "b").Value(ctx)
 			}
+
 			return values, err
 		}
+
 		time.Sleep(3 * time.Second) // simulated: all ledgers have leaders
 		plain, err := both(ctx)
 		require.NoError(t, err)
 		require.NotZero(t, plain[0]+plain[1])
+
 		for range 3 {
 			before := moved.Load()
 			runs = 0
@@ -102,6 +108,7 @@ func TestReadAtomicShowsVariablesAndStatesTogether(t *testing.T) {
 		ctx := t.Context()
 		_, err := bank.GetAccount(c, "a").Deposit(ctx, 10)
 		require.NoError(t, err)
+
 		first := true
 		sum, err := txn.ReadAtomic(ctx, at, func(in context.Context) (int64, error) {
 			balance, err := bank.GetAccount(at, "a").Balance(in)
@@ -112,6 +119,7 @@ func TestReadAtomicShowsVariablesAndStatesTogether(t *testing.T) {
 				assert.Less(t, time.Since(began), 100*time.Millisecond)
 				time.Sleep(time.Second) // simulated
 			}
+
 			sent, unread := bank.Sent.At(at, "a").Value(in)
 			return balance + sent, errors.Join(err, unread)
 		})
@@ -122,6 +130,7 @@ func TestReadAtomicShowsVariablesAndStatesTogether(t *testing.T) {
 		require.ErrorIs(t, err, txn.ErrReadOnly)
 		_, err = txn.ReadAtomic(ctx, at, func(ctx context.Context) (int, error) { return 0, bank.Sent.At(at, "a").Add(ctx, 1) })
 		require.ErrorIs(t, err, txn.ErrReadOnly)
+
 		_, err = bank.Sent.At(at, "a").Value(txn.Validate(ctx))
 		require.ErrorIs(t, err, txn.ErrNoBlock)
 	})
@@ -150,6 +159,7 @@ func TestValidateKeepsARuleOverAVariable(t *testing.T) {
 					}
 				})
 			}
+
 			wg.Wait()
 			return taken.Load()
 		}
@@ -159,6 +169,7 @@ func TestValidateKeepsARuleOverAVariable(t *testing.T) {
 		require.EqualValues(t, 3, seated("validated", func(ctx context.Context, show bank.AccountID) (int, error) {
 			return bank.Journal.At(at, show).Len(txn.Validate(ctx))
 		}))
+
 		for show := range 8 { // on the caller's silo, and on others
 			require.EqualValues(t, 3, seated(bank.AccountID(fmt.Sprint(show)), func(ctx context.Context, show bank.AccountID) (int, error) {
 				return bank.GetAccount(at, show).Notes(txn.Validate(ctx))
@@ -174,39 +185,48 @@ func metricSum(t *testing.T, c *graintest.Cluster, pattern string) (sum float64)
 		c.Silo(i).Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 		all := regexp.MustCompile(`(?m)^`+pattern+`.* (\S+)$`).FindAllStringSubmatch(w.Body.String(), -1)
 		require.NotEmpty(t, all, pattern)
+
 		for _, found := range all {
 			n, err := strconv.ParseFloat(found[1], 64)
 			require.NoError(t, err)
 			sum += n
 		}
 	}
+
 	return sum
 }
 
 func TestABlockThatOnlyReadsHasNoEntry(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
-		ctx, a, b := t.Context(), bank.GetAccount(at, "a"), bank.GetAccount(at, "b")
+		ctx := t.Context()
+		a := bank.GetAccount(at, "a")
+		b := bank.GetAccount(at, "b")
 		_, err := a.Deposit(ctx, 10)
 		require.NoError(t, err)
+
 		read := func() {
 			balance, err := a.Balance(ctx)
 			require.NoError(t, err)
 			require.EqualValues(t, 10, balance)
+
 			require.NoError(t, txn.Atomic(ctx, at, func(ctx context.Context) error {
 				_, err := a.Balance(ctx)
 				_, other := b.Balance(ctx)
 				return errors.Join(err, other)
 			}))
 		}
+
 		read() // silos take numbers for their ids
 		position := func() float64 {
 			time.Sleep(2 * time.Second) // simulated: all silos have applied everything
 			return metricSum(t, c, `martinelli_log_position.*log="ledger"`)
 		}
+
 		before := position()
 		for range 10 {
 			read()
 		}
+
 		require.Equal(t, before, position())
 	})
 }
@@ -223,13 +243,15 @@ func TestAReaderOfBusyStatesHasNoEntry(t *testing.T) {
 }
 
 func readBusyStates(t *testing.T, c *graintest.Cluster, at grains.Caller, oneLedger bool) {
-	ctx, accounts := t.Context(), []bank.AccountID{"a", "b", "c", "d", "e", "f"}
+	ctx := t.Context()
+	accounts := []bank.AccountID{"a", "b", "c", "d", "e", "f"}
 	_, err := bank.GetAccount(c, "a").Deposit(ctx, 100)
 	require.NoError(t, err)
 	move := func() error {
 		_, err := bank.GetAccount(c, "a").Transfer(ctx, "b", 1, "note")
 		return err
 	}
+
 	// sum adds up all accounts, or the first and what a variable says that it has sent.
 	sum := func(sent bank.AccountID, accounts ...bank.AccountID) (runs int) {
 		total, err := txn.ReadAtomic(ctx, at, func(in context.Context) (total int64, err error) {
@@ -239,28 +261,36 @@ func readBusyStates(t *testing.T, c *graintest.Cluster, at grains.Caller, oneLed
 				if i == 0 && err == nil {
 					err = move()
 				}
-				if total += balance; err != nil {
+
+				total += balance
+				if err != nil {
 					return 0, err
 				}
 			}
+
 			if sent == "" {
 				return total, nil
 			}
+
 			time.Sleep(time.Second) // simulated: the replicas have the move
 			n, err := bank.Sent.At(at, sent).Value(in)
 			return total + n, err
 		})
 		require.NoError(t, err)
 		require.EqualValues(t, 100, total)
+
 		return runs
 	}
+
 	position := func() float64 {
 		time.Sleep(2 * time.Second) // simulated: all silos have applied everything
 		return metricSum(t, c, `martinelli_log_position.*log="ledger"`)
 	}
+
 	if oneLedger {
 		require.Equal(t, 4, sum("a", "a"), "the third run copies the busy variable, and the fourth reads it at the cut")
 	}
+
 	sum("", accounts...) // nodes take numbers for their ids
 	moves := 0
 	move = func() error { // without variables, for which silos log entries of their own
@@ -272,10 +302,12 @@ func readBusyStates(t *testing.T, c *graintest.Cluster, at grains.Caller, oneLed
 		})
 	}
 	require.NoError(t, move())
+
 	before := position()
 	require.NoError(t, move())
 	each := position() - before
-	before, moves = before+each, 0
+	before = before + each
+	moves = 0
 	require.Equal(t, 2, sum("", accounts...))
 	require.Equal(t, 2, sum("quiet", accounts...))
 	require.Equal(t, each*float64(moves), position()-before, "all entries are those of moves")
@@ -286,7 +318,9 @@ func TestALargeStateSurvivesItsSilo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), FixedPlacement: true})
-		ctx, list, errUndo := t.Context(), shop.GetList(c, 1), errors.New("undo")
+		ctx := t.Context()
+		list := shop.GetList(c, 1)
+		errUndo := errors.New("undo")
 		for silo := range 3 {
 			for i := range 40 {
 				err := txn.Atomic(ctx, c, func(ctx context.Context) error {
@@ -297,6 +331,7 @@ func TestALargeStateSurvivesItsSilo(t *testing.T) {
 				})
 				require.True(t, err == nil || errors.Is(err, errUndo), err)
 			}
+
 			require.NoError(t, c.Stop(ctx, silo))
 			c.Restart(silo)
 			c.Settle()
@@ -318,10 +353,12 @@ func TestALargeStateTravelsByDifference(t *testing.T) {
 			}
 			return err
 		}))
+
 		before := metricSum(t, c, "martinelli_received_bytes_total")
 		for silo := range 3 { // two of them do not have the list
 			require.NoError(t, txn.Atomic(t.Context(), c.Silo(silo), func(ctx context.Context) error { return list(silo).Append(ctx, 1) }))
 		}
+
 		require.Less(t, metricSum(t, c, "martinelli_received_bytes_total")-before, 4000.0, "less than the list, once")
 	})
 }
@@ -341,6 +378,7 @@ func TestAReaderThatComesBackDoesNotStarve(t *testing.T) {
 		})
 		defer wg.Wait()
 		defer stop.Store(true)
+
 		runs := 0
 		difference, err := txn.ReadAtomic(t.Context(), at, func(ctx context.Context) (int64, error) {
 			runs++

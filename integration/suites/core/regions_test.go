@@ -49,11 +49,13 @@ func newRegions(t *testing.T, base silo.Config, addrs ...string) *regions {
 	for i, c := range r.Configs {
 		r.Configs[i].Zone = c.Advertise[:1]
 	}
+
 	r.Network.Delay(r.delay)
 	t.Cleanup(func() {
 		r.Kill()
 		time.Sleep(2 * regionSilence) // what is on its way arrives
 	})
+
 	return r
 }
 
@@ -87,10 +89,12 @@ func (r *regions) delay(from, to string) time.Duration {
 	case !r.lossy.Load():
 		return way
 	}
+
 	way += rand.N(way / 5)
 	for timeout := r.trip + 200*time.Millisecond; rand.N(100) == 0; timeout *= 2 { // as Linux repeats a packet
 		way += timeout
 	}
+
 	return way
 }
 
@@ -116,10 +120,12 @@ func (r *regions) leaders(c *cluster.Client) (all []string, version uint64) {
 	for _, s := range status.Silos {
 		term = max(term, s.LedgerTerm)
 	}
+
 	all = []string{fmt.Sprint(status.Leader, " ", status.Term), fmt.Sprint(status.LedgerLeader, " ", term)}
 	for _, l := range status.Ledgers {
 		all = append(all, fmt.Sprint(l.Leader, " ", l.Term))
 	}
+
 	return all, status.View
 }
 
@@ -133,6 +139,7 @@ func (r *regions) awaitLeadersAtHome() {
 		if now == before && !slices.ContainsFunc(all, func(leader string) bool { return leader[0] != 'a' }) {
 			return
 		}
+
 		require.Less(r.t, time.Since(began), time.Minute, "the leaders are %s", now)
 		before = now
 	}
@@ -156,6 +163,7 @@ func (r *regions) trips(pause time.Duration, call func(ctx context.Context, n in
 		require.NoError(r.t, call(r.within(time.Minute), n%regionWallets))
 		sum += time.Since(began)
 	}
+
 	return sum.Seconds() / calls / r.trip.Seconds()
 }
 
@@ -164,6 +172,7 @@ func TestABlockInTheLeadersRegionTakesOneRoundTrip(t *testing.T) {
 	inRegions(t, 80*time.Millisecond, 0, func(t *testing.T, r *regions) {
 		c, far := r.client("a-client"), r.client("c-client")
 		r.stock(c)
+
 		for _, pause := range []time.Duration{0, 330 * time.Millisecond} {
 			trips := r.trips(pause, func(ctx context.Context, n int) error {
 				_, err := shop.GetWallet(c, shop.WalletID(n)).Buy(ctx, shop.ItemID(n))
@@ -171,10 +180,12 @@ func TestABlockInTheLeadersRegionTakesOneRoundTrip(t *testing.T) {
 			})
 			assert.True(t, trips > 0.99 && trips <= 1.3, "purchases that are %v apart take %.2f round trips", pause, trips)
 		}
+
 		assert.Less(t, r.trips(0, func(ctx context.Context, n int) error {
 			_, err := shop.GetWallet(c, shop.WalletID(n)).Purse(ctx)
 			return err
 		}), 1.5, "blocks that read, of which the first waits for connections")
+
 		assert.Zero(t, r.trips(0, func(ctx context.Context, n int) error {
 			return shop.Orders.At(far, shop.WalletID(n)).Add(ctx, shop.Order{})
 		}), "writes of variables in another region")
@@ -189,6 +200,7 @@ func (r *regions) gauge(at int, name string) float64 {
 	text, _, _ := strings.Cut(rest, "\n")
 	value, err := strconv.ParseFloat(text, 64)
 	require.NoError(r.t, err, name)
+
 	return value
 }
 
@@ -208,12 +220,14 @@ func (r *regions) keepLeases(d time.Duration) {
 				require.Greater(r.t, shortest, 10*time.Millisecond, "the lease of %s runs out", s.Addr())
 			}
 		}
+
 		time.Sleep(shortest - time.Millisecond)
 	}
 }
 
 func TestLossBetweenRegionsCausesNoElection(t *testing.T) {
 	t.Parallel()
+
 	calmFor := func(d time.Duration) func(*testing.T, *regions) {
 		return func(t *testing.T, r *regions) {
 			c := r.client("a-client")
@@ -226,20 +240,24 @@ func TestLossBetweenRegionsCausesNoElection(t *testing.T) {
 			require.Equal(t, version, versionNow, "the membership")
 		}
 	}
+
 	if !*allRegions {
 		inRegions(t, 80*time.Millisecond, 0, calmFor(30*time.Second))
 		return
 	}
+
 	inRegions(t, 80*time.Millisecond, 0, calmFor(5*time.Minute))
 	inRegions(t, 150*time.Millisecond, 2, calmFor(5*time.Minute)) // further ledgers have three voters, and no entries that keep up the contact
 }
 
 func TestLeasesOutliveTheLeaderOfTheMembership(t *testing.T) {
 	t.Parallel()
+
 	deaths := 1
 	if *allRegions {
 		deaths = 5
 	}
+
 	for range deaths {
 		inRegions(t, 150*time.Millisecond, 0, func(t *testing.T, r *regions) {
 			leaders, _ := r.leaders(r.client("b-client"))
@@ -262,11 +280,14 @@ func TestSilosMayDisagreeAboutDistantZones(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, slices.ContainsFunc(status.Troubles, func(t cluster.Trouble) bool { return t.Name == "Config.DistantZones" }))
 
-		left, version := r.leaseLeft(distant), r.gauge(usual, "membership_version")
+		left := r.leaseLeft(distant)
+		version := r.gauge(usual, "membership_version")
 		require.Greater(t, left, 2*r.leaseLeft(usual))
+
 		r.Kill(distant)
 		time.Sleep(left)
 		require.Equal(t, version, r.gauge(usual, "membership_version"), "the silo is a member while its lease runs")
+
 		time.Sleep(3 * time.Second)
 		require.Greater(t, r.gauge(usual, "membership_version"), version)
 	})
@@ -274,10 +295,12 @@ func TestSilosMayDisagreeAboutDistantZones(t *testing.T) {
 
 func TestBlocksOutliveTheLeadersRegion(t *testing.T) {
 	t.Parallel()
+
 	trips := []time.Duration{80 * time.Millisecond}
 	if *allRegions {
 		trips = append(trips, 150*time.Millisecond)
 	}
+
 	for _, trip := range trips {
 		inRegions(t, trip, 0, func(t *testing.T, r *regions) {
 			c := r.client("b-client")
@@ -288,6 +311,7 @@ func TestBlocksOutliveTheLeadersRegion(t *testing.T) {
 			buying, stop := context.WithCancel(t.Context())
 			defer buyers.Wait()
 			defer stop()
+
 			for n := range regionWallets {
 				buyers.Go(func() {
 					for buying.Err() == nil {
@@ -296,26 +320,32 @@ func TestBlocksOutliveTheLeadersRegion(t *testing.T) {
 						if _, err := shop.GetWallet(c, shop.WalletID(n)).Buy(ctx, shop.ItemID(n)); err == nil {
 							acknowledged[n].Add(1)
 						}
+
 						cancel()
 						time.Sleep(rand.N(200 * time.Millisecond))
 					}
 				})
 			}
+
 			requireCommits := func(within time.Duration) {
 				t.Helper()
+
 				time.Sleep(time.Second) // for answers that are on their way
 				var before [regionWallets]int64
 				for n := range before {
 					before[n] = acknowledged[n].Load()
 				}
+
 				began := time.Now()
 				for n := range before {
 					for ; acknowledged[n].Load() == before[n]; time.Sleep(100 * time.Millisecond) {
 						require.Less(t, time.Since(began), within, "no block of wallet %d commits", n)
 					}
 				}
+
 				t.Log("blocks of all wallets have committed after", time.Since(began))
 			}
+
 			requireCommits(5 * time.Second)
 			r.lost.Store(true)
 			time.Sleep(500 * time.Millisecond)
@@ -325,15 +355,18 @@ func TestBlocksOutliveTheLeadersRegion(t *testing.T) {
 			stop()
 			buyers.Wait()
 			time.Sleep(5 * time.Second)
+
 			for n := range regionWallets {
 				ctx := r.within(time.Minute)
 				purse, err := shop.GetWallet(c, shop.WalletID(n)).Purse(ctx)
 				require.NoError(t, err)
 				require.GreaterOrEqual(t, purse.Orders, acknowledged[n].Load())
 				require.LessOrEqual(t, purse.Orders, tried[n].Load())
+
 				stock, err := shop.GetItem(c, shop.ItemID(n)).Stock(ctx)
 				require.NoError(t, err)
 				require.Equal(t, purse.Orders, stock.Sold)
+
 				orders, err := shop.Orders.At(c, shop.WalletID(n)).All(variable.WithLevel(ctx, variable.Majority))
 				require.NoError(t, err)
 				require.Len(t, slices.Collect(orders), int(purse.Orders))
@@ -347,16 +380,19 @@ func TestLeadersReturnToTheirRegion(t *testing.T) {
 	if !*allRegions {
 		t.Skip("it runs with -all-regions")
 	}
+
 	t.Parallel()
 	inRegions(t, 150*time.Millisecond, 0, func(t *testing.T, r *regions) {
 		c := r.client("b-client")
 		require.NoError(t, r.Stop(r.within(time.Minute), 0))
 		require.NoError(t, r.Stop(r.within(time.Minute), 1))
 		time.Sleep(10 * time.Second)
+
 		away, _ := r.leaders(c)
 		for _, leader := range away {
 			require.Regexp(t, "^[bc]", leader)
 		}
+
 		require.NoError(t, r.Start(r.within(time.Minute), 0, 1))
 		r.awaitLeadersAtHome()
 	})

@@ -74,8 +74,10 @@ func TestARetryDoesNotReachIntoTheTurn(t *testing.T) {
 			if calls.Add(1) == 1 {
 				time.Sleep(2 * time.Second)
 			}
+
 			return next(ctx)
 		}
+
 		c := graintest.StartWith(t, graintest.Config{Grains: shop.Grains(), Incoming: []grains.Interceptor{delayFirst}})
 		id, unknown := txn.IDOf(shop.GetWallet(c, 1).Deposit(within(t, time.Second), 5))
 		require.True(t, unknown)

@@ -31,13 +31,16 @@ func TestWhatAPlainSagaCosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		kinds := slices.Concat(shop.Grains(), errands.Grains())
 		p := &powered{t: t, kinds: kinds, net: silo.NewNetwork(), disk: silo.NewDisk(), addrs: []string{"a:100", "b:100", "c:100"}}
 		p.start(ctx)
 		defer p.stop()
+
 		c, err := p.net.Connect(ctx, cluster.Config{Silos: strings.Join(p.addrs, ","), Grains: errands.Shared(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer c.Close()
+
 		count := func() (entries, syncs float64) {
 			time.Sleep(3 * time.Second)
 			metrics := httptest.NewRecorder()
@@ -46,6 +49,7 @@ func TestWhatAPlainSagaCosts(t *testing.T) {
 			require.NoError(t, err)
 			return entries, float64(p.disk.Syncs())
 		}
+
 		entriesBefore, syncsBefore := count()
 		for i := range runs {
 			run := errands.Counting.At(c, strconv.Itoa(i))
@@ -53,8 +57,10 @@ func TestWhatAPlainSagaCosts(t *testing.T) {
 			_, err := run.Wait(ctx)
 			require.NoError(t, err)
 		}
+
 		entries, syncs := count()
-		entries, syncs = (entries-entriesBefore)/runs, (syncs-syncsBefore)/runs
+		entries = (entries - entriesBefore) / runs
+		syncs = (syncs - syncsBefore) / runs
 		said := fmt.Sprintf("each run: %.2f entries, %.2f syncs", entries, syncs)
 		t.Log(said)
 		require.LessOrEqual(t, entries, 4.1, said)

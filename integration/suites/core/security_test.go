@@ -43,10 +43,12 @@ func TestSecureChild(t *testing.T) {
 	if told == "" {
 		t.Skip("only for children of other tests")
 	}
+
 	var c secureChild
 	require.NoError(t, json.Unmarshal([]byte(told), &c))
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	err := c.run(ctx)
 	fmt.Printf("\nchild foreign=%v %v\n", errors.As(err, new(*actor.Foreign)), err)
 	_, _ = io.Copy(io.Discard, os.Stdin)
@@ -57,6 +59,7 @@ func (c secureChild) run(ctx context.Context) error {
 		_, err := cluster.Connect(ctx, cluster.Config{Silos: c.Join, Grains: bank.Shared(), TLS: c.TLS})
 		return err
 	}
+
 	_, err := silo.Start(ctx, silo.Config{
 		Grains: bank.Grains(), Listen: c.Listen, Join: c.Join, TLS: c.TLS, Secret: c.Secret,
 		Authorize: func(_ context.Context, call grains.Call) error {
@@ -66,9 +69,11 @@ func (c secureChild) run(ctx context.Context) error {
 			if call.Grain.Key() == "forbidden" || call.Variable.Key() == "forbidden" {
 				return errors.New("not that one")
 			}
+
 			return nil
 		},
 	})
+
 	return err
 }
 
@@ -102,16 +107,19 @@ func (c secureChild) become(t *testing.T) <-chan string {
 // Two silos with certificates and a secret, a client, and those who must stay outside.
 func TestWhoMayDoWhat(t *testing.T) {
 	t.Parallel()
+
 	ctx := within(t, 90*time.Second)
 	ours, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
 	theirs, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
+
 	files := func(a *certtest.Authority, name string, dns ...string) actor.TLS {
 		cert, key, err := a.Issue(name, dns...)
 		require.NoError(t, err)
 		return actor.TLS{Cert: cert, Key: key, CA: a.File}
 	}
+
 	silo1, silo2 := porttest.Addr(t), porttest.Addr(t)
 	join := silo1 + "," + silo2
 	first := secureChild{Listen: silo1, Join: join, Secret: "s", TLS: files(ours, "silo-1", actor.DefaultSiloName)}.become(t)
@@ -124,6 +132,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 		at := porttest.Addr(t)
 		return secureChild{Listen: at, Join: join + "," + at, Secret: secret, TLS: files}.become(t)
 	}
+
 	outside := map[string]<-chan string{
 		"another secret":            third("t", files(ours, "silo-3", actor.DefaultSiloName)),
 		"a client's certificate":    third("s", files(ours, "bob")),
@@ -132,9 +141,11 @@ func TestWhoMayDoWhat(t *testing.T) {
 		"a client of another's":     secureChild{Client: true, Join: join, TLS: files(theirs, "alice")}.become(t),
 		"a client, no certificates": secureChild{Client: true, Join: join}.become(t),
 	}
+
 	for who, said := range outside {
 		require.Regexp(t, "^foreign=true", <-said, who)
 	}
+
 	_, port, err := net.SplitHostPort(silo1)
 	require.NoError(t, err)
 	var n int
@@ -143,6 +154,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 	raw, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", n+1)) // the log's port
 	require.NoError(t, err)
 	defer raw.Close()
+
 	_, err = raw.Write([]byte("martinelli-raft\x01\x10" + strings.Repeat("x", 64)))
 	require.NoError(t, err)
 	require.NoError(t, raw.SetReadDeadline(time.Now().Add(10*time.Second)))
@@ -155,21 +167,25 @@ func TestWhoMayDoWhat(t *testing.T) {
 	c, err := cluster.Connect(ctx, cluster.Config{Silos: join, Grains: bank.Shared(), TLS: files(ours, "alice")})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
+
 	for _, id := range []bank.AccountID{"a", "b", "c", "d"} { // on both silos
 		balance, err := bank.GetAccount(c, id).Deposit(ctx, 10)
 		require.NoError(t, err)
 		require.EqualValues(t, 10, balance)
 		require.NoError(t, bank.Journal.At(c, id).Add(ctx, "by alice"))
 	}
+
 	denied := func(err error) {
 		t.Helper()
 		require.ErrorIs(t, err, grains.ErrDenied)
 		require.NotErrorIs(t, err, grains.ErrNotExecuted) // it must not invite to try again
 		require.ErrorContains(t, err, "not that one")
 	}
+
 	_, err = bank.GetAccount(c, "forbidden").Deposit(ctx, 10)
 	denied(err)
 	require.ErrorContains(t, err, "alice calling bank.Account/forbidden.Deposit")
+
 	err = bank.Journal.At(c, "forbidden").Add(ctx, "x")
 	denied(err)
 	denied(txn.Atomic(ctx, c, func(ctx context.Context) error { return bank.Journal.At(c, "forbidden").Add(ctx, "x") }))
@@ -177,12 +193,15 @@ func TestWhoMayDoWhat(t *testing.T) {
 		_, err := bank.GetAccount(c, "forbidden").Deposit(ctx, 1)
 		return err
 	}))
+
 	written, err := bank.Journal.At(c, "forbidden").Len(ctx)
 	require.NoError(t, err)
 	require.Zero(t, written)
+
 	// What grains do among themselves is not asked about; blocks of hers that touch what she may go through.
 	_, err = bank.GetAccount(c, "a").Transfer(ctx, "forbidden", 5, "note")
 	require.NoError(t, err)
+
 	require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
 		if _, err := bank.GetAccount(c, "b").Deposit(ctx, 5); err != nil {
 			return err

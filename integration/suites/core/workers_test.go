@@ -23,17 +23,20 @@ func pressesAt(c *graintest.Cluster, silo int) int {
 
 func TestStatelessWorkersRunOnTheSiloThatCallsThem(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, crowd.Grains(nil))
 	ctx := within(t, time.Minute)
 	for _, key := range []string{"a", "b", "c", "d"} { // whoever holds their slots
 		_, err := crowd.GetPress(c.Silo(1), key).Squeeze(ctx)
 		require.NoError(t, err)
 	}
+
 	require.Equal(t, []int{0, 4, 0}, []int{pressesAt(c, 0), pressesAt(c, 1), pressesAt(c, 2)})
 }
 
 func TestStatelessWorkersServeClientsOnAllSilos(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, crowd.Grains(nil))
 	ctx := within(t, time.Minute)
 	require.Eventually(t, func() bool {
@@ -41,6 +44,7 @@ func TestStatelessWorkersServeClientsOnAllSilos(t *testing.T) {
 		require.NoError(t, err)
 		return pressesAt(c, 0) > 0 && pressesAt(c, 1) > 0 && pressesAt(c, 2) > 0
 	}, 30*time.Second, time.Millisecond)
+
 	c.Kill(2)
 	for range 50 {
 		_, err := crowd.GetPress(c, "a").Squeeze(ctx)
@@ -52,11 +56,13 @@ func TestStatelessWorkersServeClientsOnAllSilos(t *testing.T) {
 
 func TestStatelessWorkersScaleUpToTheirLimit(t *testing.T) {
 	t.Parallel()
+
 	entered, leave := make(chan struct{}), make(chan struct{})
 	c := graintest.Start(t, 1, crowd.Grains(func(ctx context.Context) {
 		entered <- struct{}{}
 		<-leave
 	}))
+
 	ctx := within(t, time.Minute)
 	var calls sync.WaitGroup
 	for range 5 {
@@ -65,18 +71,22 @@ func TestStatelessWorkersScaleUpToTheirLimit(t *testing.T) {
 			assert.NoError(t, err)
 		})
 	}
+
 	<-entered
 	<-entered
 	require.Eventually(t, func() bool { return c.Silo(0).Stats().Waiting == 3 }, 10*time.Second, time.Millisecond)
+
 	select {
 	case <-entered:
 		t.Fatal("a third call runs")
 	default:
 	}
+
 	for range 3 {
 		leave <- struct{}{}
 		<-entered
 	}
+
 	close(leave)
 	calls.Wait()
 	require.Equal(t, 2, pressesAt(c, 0))
@@ -84,6 +94,7 @@ func TestStatelessWorkersScaleUpToTheirLimit(t *testing.T) {
 
 func TestIdleStatelessWorkersLeaveMemory(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.StartWith(t, graintest.Config{Grains: crowd.Grains(nil), IdleAfter: 50 * time.Millisecond})
 	ctx := within(t, time.Minute)
 	for range 2 {
@@ -96,6 +107,7 @@ func TestIdleStatelessWorkersLeaveMemory(t *testing.T) {
 
 func TestAStatelessWorkerThatCallsItselfGetsAnotherActivation(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 1, crowd.Grains(nil))
 	ctx := within(t, time.Minute)
 	require.NoError(t, crowd.GetPress(c.Silo(0), "a").Nest(ctx, 1))
@@ -105,6 +117,7 @@ func TestAStatelessWorkerThatCallsItselfGetsAnotherActivation(t *testing.T) {
 
 func TestStatelessWorkersTakePartInAtomicBlocks(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 3, crowd.Grains(nil))
 	ctx := within(t, time.Minute)
 	undone := errors.New("undone")
@@ -116,9 +129,11 @@ func TestStatelessWorkersTakePartInAtomicBlocks(t *testing.T) {
 						return err
 					}
 				}
+
 				return end
 			})
 		}
+
 		before, err := crowd.GetJar(c, "jam").Level(ctx)
 		require.NoError(t, err)
 		require.ErrorIs(t, fill(undone), undone)

@@ -80,7 +80,10 @@ type subscription struct {
 
 func (s *subscription) Open(ctx context.Context, contact Contact, _ Priority) error {
 	return txn.Atomic(ctx, s, func(ctx context.Context) error {
-		return s.contact.Update(ctx, func(c *Contact) error { *c = contact; return nil })
+		return s.contact.Update(ctx, func(c *Contact) error {
+			*c = contact
+			return nil
+		})
 	})
 }
 
@@ -130,9 +133,15 @@ func (c *customer) Credit(ctx context.Context, cents int64) (sum int64, err erro
 	if cents < 0 {
 		return 0, errors.New("a credit must be positive")
 	}
+
 	err = txn.Atomic(ctx, c, func(ctx context.Context) error {
-		return c.balance.Update(ctx, func(b *int64) error { *b += cents; sum = *b; return nil })
+		return c.balance.Update(ctx, func(b *int64) error {
+			*b += cents
+			sum = *b
+			return nil
+		})
 	})
+
 	return sum, err
 }
 

@@ -117,11 +117,13 @@ func TestSetsRegistersAndViews(t *testing.T) {
 		for long.Total == 0 {
 			long = get[table](r, "entries?kind=long&after="+long.Position)
 		}
+
 		require.JSONEq(t, `{"value":"question"}`, string(long.Rows[0].Value))
 		time.AfterFunc(time.Second, func() {
 			r.send("put", `{"kind":"labels","key":"","is":"entry","tag":"none","value":{"value":"urgent"}}`)
 		})
 		require.Equal(t, 2, get[table](r, "entries?kind=long&after="+long.Position).Total)
+
 		r.post("remove", edited(get[table](r, "entries?kind=labels&q="+url.QueryEscape(`{"where":{"field":"","eq":"question"}}`)).Rows[0], ""))
 		time.Sleep(time.Second)
 		require.Equal(t, "\ufeffvalue\nurgent\n", r.text("csv?kind=long"))
@@ -130,6 +132,7 @@ func TestSetsRegistersAndViews(t *testing.T) {
 		r.post("put", `{"kind":"mottos","key":"ada","tag":"none","value":"hello"}`)
 		motto := get[table](r, "rows?kind=mottos").Rows[0]
 		require.Equal(t, `"hello"`, string(motto.Value))
+
 		r.post("put", edited(motto, `"bye"`))
 		r.expect(http.StatusConflict, "put", edited(motto, `"again"`))
 		require.Contains(t, r.text("csv?kind=mottos"), "bye")
@@ -144,23 +147,27 @@ func TestFilesAreListedServedSafelyAndRemoved(t *testing.T) {
 		}
 		upload()
 		require.Contains(t, r.text("kinds"), `"is":"files"`)
+
 		list := "rows?state=file&kind=attachments"
 		row := get[table](r, list).Rows[0]
 		w := r.send("file?kind="+row.Kind+"&key="+url.QueryEscape(key), "")
 		require.Equal(t, markup, w.Body.String())
 		require.NotContains(t, w.Header().Get("Content-Type"), "html")
+
 		r.expect(http.StatusBadRequest, "put", edited(row, ""))
 
 		upload()
 		r.expect(http.StatusConflict, "remove", edited(row, ""))
 		r.post("remove", edited(get[table](r, list).Rows[0], ""))
 		require.Empty(t, get[table](r, list).Rows)
+
 		r.expect(http.StatusNotFound, "file?kind="+row.Kind+"&key="+url.QueryEscape(key), "")
 	})
 }
 
 func TestChangesAreRefused(t *testing.T) {
 	t.Parallel()
+
 	const credit = `{"kind":"helpdesk.Customer","key":"ada","method":"Credit","args":{"cents":1}}`
 	posts := []string{"put", "remove", "call", "run", "cancel-reminder", "letters"}
 	synctest.Test(t, func(t *testing.T) {
@@ -179,24 +186,30 @@ func TestChangesAreRefused(t *testing.T) {
 				require.Equal(t, http.StatusForbidden, r.send(path, credit, change).Code, "%s from %s", path, name)
 			}
 		}
+
 		require.JSONEq(t, `{"result":1}`, r.post("call", credit), "none of those has run")
 	})
+
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, 1, func(_ int, c *silo.Config) { c.Live = silo.Live{Loopback: true, Keys: true, Values: true} })
 		for _, path := range posts {
 			require.Contains(t, r.expect(http.StatusForbidden, path, credit), "Config.Live.Changes")
 		}
+
 		for _, path := range []string{"letters", "file", "requests"} {
 			r.expect(http.StatusForbidden, path, "")
 		}
+
 		require.NotContains(t, r.text("kinds"), "Credit")
 	})
+
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, 1, func(_ int, c *silo.Config) { c.Live = silo.Live{Loopback: true, Keys: true} })
 		for _, path := range []string{"kinds", "rows", "entries", "csv", "runs", "run", "reminders"} {
 			require.Contains(t, r.expect(http.StatusForbidden, path, ""), "Config.Live.Values")
 		}
 	})
+
 	_, err := silo.Start(t.Context(), silo.Config{Live: silo.Live{Loopback: true, Changes: true}})
 	require.ErrorContains(t, err, "Set Live.Values too")
 }

@@ -22,8 +22,10 @@ func TestASignalIsSentForItsOwnRound(t *testing.T) {
 			time.Sleep(time.Second)
 			r.post("run", `{"kind":"saga:review","key":"a","action":"signal","signals":{`+signal+`}}`)
 		}
+
 		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
 		defer cancel()
+
 		require.Equal(t, Draft{IsApproved: true}, must(Review.At(r, "a").Wait(ctx)))
 	})
 }
@@ -43,11 +45,13 @@ func TestAMapThatTheBuildLacksIsShownWhole(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, 3, func(i int, c *silo.Config) {
-			if c.Rules = nil; i == 0 {
+			c.Rules = nil
+			if i == 0 {
 				c.Grains = slices.DeleteFunc(c.Grains, func(k grains.Kind) bool { return k.Name() == "tickets" })
 			}
 		})
 		require.NoError(t, Tickets.At(r.silos[1], "ada").Set(r.ctx, "1", Ticket{Title: "printer"}))
+
 		time.Sleep(time.Second)
 		require.Contains(t, r.text("csv?kind=tickets"), "printer")
 		require.Contains(t, r.text("rows?kind=tickets"), "printer")

@@ -26,6 +26,7 @@ func TestTheLogHasTheEntryAndTheOutcomeOfAChange(t *testing.T) {
 		r.post("put", `{"kind":"labels","key":"","is":"entry","tag":"none","value":{"value":"urgent"}}`)
 		r.expect(http.StatusBadRequest, "put", `{"kind":"tickets","key":"ada","is":"entry","tag":"none","value":{"value":"a secret"}}`)
 		r.expect(http.StatusUnprocessableEntity, "call", call("ada", "Credit", `{"cents":-1}`))
+
 		for _, line := range []string{
 			`action=put kind=tickets key=ada .* entry="\\"77\\"" was=none outcome=done`,
 			`action=put kind=tickets key=ada .* entry="\\"77\\"" was=none outcome=conflict`,
@@ -35,6 +36,7 @@ func TestTheLogHasTheEntryAndTheOutcomeOfAChange(t *testing.T) {
 		} {
 			require.Regexp(t, line, r.logged())
 		}
+
 		require.NotContains(t, r.logged(), "a secret")
 	})
 }
@@ -43,16 +45,19 @@ func TestAMethodThatHangsHoldsUpOnlyItsGrain(t *testing.T) {
 	onThreeSilos(t, func(t *testing.T, r *rig) {
 		var calls sync.WaitGroup
 		began := time.Now()
+
 		for i := range 6 { // Some are on the dashboard's own silo.
 			calls.Go(func() {
 				w := r.send("call", call(fmt.Sprint(i), "Rename", fmt.Sprintf(`{"name":%q}`, Stubborn)))
 				assert.Equal(t, http.StatusGatewayTimeout, w.Code, w.Body)
 			})
 		}
+
 		time.Sleep(time.Second)
 		r.post("call", call("ada", "Rename", `{"name":"Ada"}`))
 		require.Contains(t, r.text("rows?kind=Customer&state=name"), "Ada")
 		require.Less(t, time.Since(began), 2*time.Second)
+
 		calls.Wait()
 		require.InDelta(t, 30, time.Since(began).Seconds(), 1)
 		require.Len(t, regexp.MustCompile(`method=Rename outcome=unknown`).FindAllString(r.logged(), -1), 6)
@@ -63,6 +68,7 @@ func TestAMethodThatHangsHoldsUpOnlyItsGrain(t *testing.T) {
 				assert.Contains(t, []int{http.StatusServiceUnavailable, http.StatusGatewayTimeout}, w.Code, w.Body)
 			})
 		}
+
 		calls.Wait()
 		require.InDelta(t, 60, time.Since(began).Seconds(), 2)
 		time.Sleep(2 * time.Minute)
@@ -74,7 +80,11 @@ func TestInputOverTheLimitsIsRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const maxKey, maxMessage = 100, 64 << 10
-		r := start(t, 3, func(_ int, c *silo.Config) { c.MaxKey, c.MaxMessage = maxKey, maxMessage })
+		r := start(t, 3, func(_ int, c *silo.Config) {
+			c.MaxKey = maxKey
+			c.MaxMessage = maxMessage
+		})
+
 		changes := map[string]struct{ path, body string }{
 			"state":    {"put", `{"kind":"helpdesk.Customer","key":%q,"state":"name","tag":"none","value":%q}`},
 			"register": {"put", `{"kind":"mottos","key":%q,"tag":"none","value":%q}`},
@@ -82,19 +92,23 @@ func TestInputOverTheLimitsIsRefused(t *testing.T) {
 			"call":     {"call", `{"kind":"helpdesk.Customer","key":%q,"method":"Rename","args":{"name":%q}}`},
 			"saga":     {"run", `{"kind":"saga:refund","key":%q,"action":"start","data":{"account":%q}}`},
 		}
+
 		for name, c := range changes {
 			for i := range 4 { // The keys are on several silos.
 				send := func(key, value int) int {
 					return r.send(c.path, fmt.Sprintf(c.body, fmt.Sprint(name, i, strings.Repeat("k", key))[:key], strings.Repeat("v", value))).Code
 				}
 				assert.Equal(t, http.StatusOK, send(maxKey, maxMessage/2), "%s within the limits", name)
+
 				if name != "register" && name != "entry" { // MaxKey is for grains. Variables have a fixed limit.
 					assert.Equal(t, http.StatusBadRequest, send(maxKey+1, 1), "%s with a long key", name)
 				}
+
 				assert.Equal(t, http.StatusBadRequest, send(1<<17, 1), "%s with a very long key", name)
 				assert.Equal(t, http.StatusBadRequest, send(20, 2*maxMessage), "%s with a large value", name)
 			}
 		}
+
 		require.Contains(t, r.expect(http.StatusBadRequest, "call", call("ada", "Rename", strings.Repeat(" ", 16<<20)+"{}")), "too large")
 		require.NotContains(t, r.logged(), strings.Repeat("k", 2000))
 	})
@@ -149,6 +163,7 @@ func TestAThousandReadersSeeAChange(t *testing.T) {
 				readers.Go(func() { assert.Contains(t, r.send(next, "").Body.String(), "urgent") })
 			}
 		}
+
 		time.Sleep(time.Second)
 		began := time.Now()
 		require.NoError(t, Labels.On(r.silos[1]).Add(r.ctx, "urgent"))

@@ -58,11 +58,21 @@ func TestTheChangesOfDevicesAreLogged(t *testing.T) {
 		dial := func(context.Context, string) (session.Conn, error) { return r.silos[2].EdgePipe("ada"), nil }
 		device := must(edge.Open(r.ctx, edge.Config{Sync: "wss://silo/edge", Grains: Shared(), Dial: dial}))
 		defer device.Close()
+
 		require.NoError(t, Tickets.At(device, "ada").Set(r.ctx, "1", Ticket{}))
 		require.NoError(t, Mottos.At(device, "ada").Set(r.ctx, "hello"))
 		must(GetCustomer(must(device.Online(r.ctx)), "ada").Credit(r.ctx, 1))
 		time.Sleep(10 * time.Second)
-		require.Equal(t, []logged{{Via: "device", Op: "write", Kind: "tickets", Key: "ada", Principal: "ada", Result: "OK"}}, r.requests("search=device+tickets"))
+
+		require.Equal(t, []logged{{
+			Via:       "device",
+			Op:        "write",
+			Kind:      "tickets",
+			Key:       "ada",
+			Principal: "ada",
+			Result:    "OK",
+		}}, r.requests("search=device+tickets"))
+
 		require.Equal(t, "No rule exists for writing mottos.", r.requests("search=device+mottos")[0].Rules)
 		require.Equal(t, "Credit", r.requests("search=session+customer")[0].Method)
 	})
@@ -74,9 +84,11 @@ func TestAnErasureClearsThePersonFromTheLog(t *testing.T) {
 			apiOf(s)("grace", "/grains/helpdesk.Customer/grace/Credit", `{"cents":1}`)
 			apiOf(s)("eve", "/grains/helpdesk.Customer/grace/Credit", `{"cents":1}`)
 		}
+
 		require.Len(t, r.requests("search=grace"), 6)
 		operator := must(cluster.Operate(r.ctx, cluster.Config{Silos: "silo-0:7000", Listen: "operator:1", Network: r.network.Messages}, ""))
 		defer operator.Close()
+
 		must(must(operator.Data(r.ctx)).Erase(r.ctx, []cluster.EraseKey{{Kind: "Customer", Key: "grace"}}, cluster.EraseOptions{}))
 		require.NotContains(t, r.text("requests"), "grace")
 	})
@@ -92,6 +104,7 @@ func TestThePlotsAddUpAllSilos(t *testing.T) {
 			last("eve", "/grains/helpdesk.Customer/ada/Name", `{}`)
 			time.Sleep(time.Second)
 		}
+
 		points := get[struct {
 			Points []struct{ Commits, Requests, Failures, P99 float64 }
 		}](r, "history").Points
@@ -114,6 +127,7 @@ func fewestAllocations(t *testing.T, l silo.Live) float64 {
 			require.Equal(t, http.StatusOK, status)
 		}
 	})
+
 	return fewest
 }
 

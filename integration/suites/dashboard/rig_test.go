@@ -58,43 +58,57 @@ func start(t *testing.T, silos int, change func(i int, c *silo.Config)) *rig {
 	for i := range silos {
 		addrs = append(addrs, fmt.Sprintf("silo-%d:7000", i))
 	}
-	errs, stored := make([]error, silos), silo.FilesIn(t.TempDir())
+
+	errs := make([]error, silos)
+	stored := silo.FilesIn(t.TempDir())
 	var starts sync.WaitGroup
 	for i := range silos {
 		c := silo.Config{
 			Grains: Grains(), Rules: Rules(), Advertise: addrs[i], Join: strings.Join(addrs, ","), Network: r.network, Memory: silo.NewMemory(),
 			Logger: slog.New(slog.NewTextHandler(r, nil)), Live: everything, Files: stored,
 		}
+
 		change(i, &c)
 		starts.Go(func() { r.silos[i], errs[i] = silo.Start(r.ctx, c) })
 	}
+
 	starts.Wait()
 	require.Equal(t, make([]error, silos), errs)
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
+
 		var stops sync.WaitGroup
 		for _, s := range r.silos {
 			stops.Go(func() { _ = s.Stop(ctx) }) // The last ones have nobody to hand over to.
 		}
+
 		stops.Wait()
 	})
+
 	r.Silo, r.page = r.silos[0], r.silos[0].Handler()
 	if silos > 1 {
 		time.Sleep(5 * time.Second) // Slots and replicas spread.
 	}
+
 	return r
 }
 
 // send makes a request as the dashboard's page does. It is a POST if it has a body.
 func (r *rig) send(path, body string, change ...func(*http.Request)) *httptest.ResponseRecorder {
-	w, q := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost/live/api/"+path, strings.NewReader(body))
-	if q.RemoteAddr = "127.0.0.1:50000"; body != "" {
+	w := httptest.NewRecorder()
+	q := httptest.NewRequest("GET", "http://localhost/live/api/"+path, strings.NewReader(body))
+	q.RemoteAddr = "127.0.0.1:50000"
+
+	if body != "" {
 		q.Method = "POST"
 	}
+
 	for _, f := range change {
 		f(q)
 	}
+
 	r.page.ServeHTTP(w, q)
 	return w
 }
@@ -112,7 +126,10 @@ func (r *rig) post(path, body string) string {
 	return r.expect(http.StatusOK, path, body)
 }
 
-func (r *rig) text(path string) string { r.t.Helper(); return r.expect(http.StatusOK, path, "") }
+func (r *rig) text(path string) string {
+	r.t.Helper()
+	return r.expect(http.StatusOK, path, "")
+}
 
 func get[T any](r *rig, path string) (answer T) {
 	r.t.Helper()
@@ -124,7 +141,8 @@ func get[T any](r *rig, path string) (answer T) {
 func apiOf(s *silo.Silo) func(principal, path, body string) *httptest.ResponseRecorder {
 	api := s.API(func(r *http.Request) (string, error) { return r.Header.Get("Authorization"), nil }, silo.APIConfig{Serve: []string{"*"}})
 	return func(principal, path, body string) *httptest.ResponseRecorder {
-		w, q := httptest.NewRecorder(), httptest.NewRequest("POST", path, strings.NewReader(body))
+		w := httptest.NewRecorder()
+		q := httptest.NewRequest("POST", path, strings.NewReader(body))
 		q.Header.Set("Authorization", principal)
 		api.ServeHTTP(w, q)
 		return w

@@ -87,9 +87,11 @@ func (r *rig) inMemory() (all []string) {
 func each(t *testing.T, n int, do func(i int) error) {
 	var all errgroup.Group
 	all.SetLimit(256)
+
 	for i := range n {
 		all.Go(func() error { return do(i) })
 	}
+
 	require.NoError(t, all.Wait())
 }
 
@@ -188,7 +190,10 @@ func TestASearchOfManyPages(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const customers = 2400
-		r := start(t, 4, func(_ int, c *silo.Config) { c.Ledgers, c.IdleAfter = 2, 10*time.Second })
+		r := start(t, 4, func(_ int, c *silo.Config) {
+			c.Ledgers = 2
+			c.IdleAfter = 10 * time.Second
+		})
 		var all []string
 		for i := range customers {
 			all = append(all, fmt.Sprintf("customer-with-a-long-key-%04d", i))
@@ -248,7 +253,10 @@ func TestASearchAtAProviderNamesTheKeyThatItCannotRead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		provider := new(state.Memory)
-		r := start(t, 3, func(_ int, c *silo.Config) { c.States, c.IdleAfter = provider, 10*time.Second })
+		r := start(t, 3, func(_ int, c *silo.Config) {
+			c.States = provider
+			c.IdleAfter = 10 * time.Second
+		})
 		for _, key := range []string{"a", "b", "c", "d", "e", "f"} {
 			require.NoError(t, GetCustomer(r, key).Rename(r.ctx, "Customer "+key+key))
 		}
@@ -344,6 +352,7 @@ func TestAnIDLeadsToItsRecords(t *testing.T) {
 		}](r, "key?key=user:1") {
 			found[of.Kind[strings.LastIndexAny(of.Kind, ".:")+1:]] = of.Keys
 		}
+
 		require.Equal(t, map[string][]string{"contacts": {"user:1"}, "Customer": {"user:1"}, "refund": {"user:1"}, "attachments": {"user:1/photo"}}, found)
 		require.JSONEq(t, `[]`, r.text("key?key=user:2"))
 		r.expect(http.StatusBadRequest, "key", "")

@@ -22,9 +22,11 @@ import (
 func (t tab) signsIn(u logintest.User) {
 	t.Helper()
 	t.shows("This login is for development")
+
 	for name, value := range map[string]string{"name": u.Name, "email": u.Email, "roles": strings.Join(u.Roles, ",")} {
 		require.NoError(t, t.page.Type(t.ctx, "[name="+name+"]", value))
 	}
+
 	require.NoError(t, t.page.Click(t.ctx, "button"))
 }
 
@@ -61,7 +63,8 @@ func TestStaffSignInWithChromium(t *testing.T) {
 	server := httptest.NewServer(o.handlers[0])
 	defer server.Close()
 	const names = "#/data/helpdesk.Customer?state=name"
-	chromium, downloads := browser.New(t), t.TempDir()
+	chromium := browser.New(t)
+	downloads := t.TempDir()
 	require.NoError(t, chromium.Call(ctx, "Browser.setDownloadBehavior", map[string]any{"behavior": "allow", "downloadPath": downloads}, nil))
 	p := tab{t, ctx, must(chromium.Open(ctx, "about:blank"))}
 	p.waits(`location.href = "` + server.URL + "/" + names + `"`)

@@ -52,6 +52,7 @@ func (o *office) start(t *testing.T, silos int, issuer string, live silo.Live) {
 		c.Live = live
 		o.config = *c
 	})
+
 	for _, s := range o.silos {
 		o.mount(s, issuer)
 	}
@@ -189,14 +190,17 @@ func (o *office) stored(token string) string {
 	var all []string
 	var kinds []struct{ Name string }
 	require.NoError(o.t, json.Unmarshal([]byte(o.reads(0, token, "/values.json", http.StatusOK)), &kinds))
+
 	for _, kind := range kinds {
 		path := "/values.json?kind=" + kind.Name
 		var page struct{ Keys []string }
 		require.NoError(o.t, json.Unmarshal([]byte(o.reads(0, token, path, http.StatusOK)), &page))
+
 		for _, key := range page.Keys {
 			all = append(all, o.reads(0, token, path+"&key="+key, http.StatusOK))
 		}
 	}
+
 	return strings.Join(all, "\n")
 }
 
@@ -264,7 +268,8 @@ func TestRevokeEndsRequestsAndSignInsOnAllSilos(t *testing.T) {
 	inOffice(t, 3, silo.Live{Staff: roster}, func(t *testing.T, o *office) {
 		person := reader
 		person.SignedIn = time.Now()
-		token, other := o.provider.Token(staffClient, person), o.signIn(editor)
+		token := o.provider.Token(staffClient, person)
+		other := o.signIn(editor)
 		page := o.reads(1, token, "/api/entries?kind=labels", http.StatusOK)
 		position := regexp.MustCompile(`"position":"([^"]*)"`).FindStringSubmatch(page)[1]
 		polled := make(chan *httptest.ResponseRecorder, 1)

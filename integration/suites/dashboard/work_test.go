@@ -31,6 +31,7 @@ func TestCallsReachGrainsOnAllSilos(t *testing.T) {
 			require.Contains(t, r.expect(http.StatusUnprocessableEntity, "call", call(key, "Credit", `{"cents":-1}`)), "must be positive")
 			require.Contains(t, r.expect(http.StatusUnprocessableEntity, "call", call(key, "Panic", `{}`)), "on fire")
 		}
+
 		require.Contains(t, r.expect(http.StatusBadRequest, "call", call("ada", "Credit", `{"cents":1.5}`)), "cents")
 		r.expect(http.StatusBadRequest, "call", call("ada", "Remind", `{}`))
 	})
@@ -41,20 +42,25 @@ func TestAPausedRunIsRepaired(t *testing.T) {
 		order := func(id, action, more string) string {
 			return fmt.Sprintf(`{"kind":"saga:refund","key":%q,"action":%q%s}`, id, action, more)
 		}
+
 		type run struct {
 			Status struct{ Paused bool }
 			Steps  []string
 			Record struct{ Tag string }
 		}
+
 		repair := func(id, data string) string {
 			return order(id, "repair", fmt.Sprintf(`,"data":%s,"tag":%q`, data, get[run](r, "run?kind=saga:refund&key="+id).Record.Tag))
 		}
+
 		for _, id := range []string{"a", "b", "c", "d"} {
 			r.post("run", order(id, "start", `,"data":{"account":""}`))
 		}
+
 		require.Contains(t, r.expect(http.StatusBadRequest, "run", order("a", "start", `,"data":{"account":"x"}`)), "exists already")
 		time.Sleep(time.Minute)
 		require.Equal(t, 4, get[struct{ Total int }](r, "runs?kind=saga:refund&which=stuck").Total)
+
 		paused := get[run](r, "run?kind=saga:refund&key=a")
 		require.True(t, paused.Status.Paused)
 		require.Equal(t, []string{"pay", "confirmed"}, paused.Steps)
@@ -72,6 +78,7 @@ func TestAPausedRunIsRepaired(t *testing.T) {
 			r.post("run", order(id, "signal", `,"signals":{"confirmed":true}`))
 			require.Equal(t, Payout{"DE1"}, must(Refund.At(r, id).Wait(r.ctx)))
 		}
+
 		r.expect(http.StatusBadRequest, "run", repair("a", `{"account":"late"}`))
 		r.post("run", order("d", "cancel", ""))
 		_, err := Refund.At(r, "d").Wait(r.ctx)
@@ -102,16 +109,19 @@ func TestRemindersAndDeadLetters(t *testing.T) {
 		for i := range 60 {
 			require.NoError(t, SetCustomerRemind(r.ctx, GetCustomer(r, fmt.Sprint(i)), grains.In(time.Hour)))
 		}
+
 		type group struct {
 			Kind, List, Method string
 			Count              int
 		}
+
 		g := get[[]group](r, "reminders")[0]
 		require.Equal(t, group{"helpdesk.Customer", g.List, "Remind", 60}, g)
 		list := "reminders?kind=" + g.Kind + "&list=" + url.QueryEscape(g.List)
 		first := get[table](r, list)
 		require.Len(t, first.Rows, 50)
 		require.Len(t, get[table](r, list+"&after="+url.QueryEscape(first.Next)).Rows, 10)
+
 		r.post("cancel-reminder", edited(first.Rows[0], ""))
 		require.Empty(t, must(grains.Reminders(r.ctx, GetCustomer(r, first.Rows[0].Key))))
 
@@ -124,6 +134,7 @@ func TestRemindersAndDeadLetters(t *testing.T) {
 		r.post("letters", retry)
 		time.Sleep(time.Minute)
 		require.Empty(t, get[cluster.DeadLetterPage](r, "letters").Letters)
+
 		r.expect(http.StatusBadRequest, "letters", retry)
 	})
 }

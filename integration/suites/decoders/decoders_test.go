@@ -46,6 +46,7 @@ func ofDevices() []decodetest.Decoder {
 		Count: 2, Dots: 2, Folds: []commit.Fold{{Last: 1}}, Newest: commit.Fold{After: 1, Last: 2, To: 5},
 		Refusals: []commit.Refusal{{First: 1}},
 	}
+
 	past := &device.Past{Marks: []device.Mark{{Era: 1, Position: 2}, {Era: 1, Position: 2, Store: 3}}, Cluster: "c", Verdict: device.Same}
 	var seeds [][]byte
 	for _, m := range []device.Message{
@@ -55,7 +56,11 @@ func ofDevices() []decodetest.Decoder {
 		{Share: &device.Share{Variable: id, Deltas: [][]byte{{1}}, Changes: []commit.Change{change}}},
 		{Share: &device.Share{Variable: id, Receipts: []device.Receipt{{Opening: crdt.FirstOpening, Receipt: receipt}}}},
 		{Share: &device.Share{Variable: id, Receipts: []device.Receipt{{Opening: crdt.FirstOpening}}}},
-		{Group: &device.Grouped{Changes: []commit.Change{change}}, Follows: []device.Follow{{Prefix: id}}, Listed: &device.Listed{Prefix: id, Keys: []string{""}}},
+		{
+			Group:   &device.Grouped{Changes: []commit.Change{change}},
+			Follows: []device.Follow{{Prefix: id}},
+			Listed:  &device.Listed{Prefix: id, Keys: []string{""}},
+		},
 		{Handed: &commit.Handed{Sequences: []commit.Answered{{}}}, Deltas: []commit.Delta{{Variable: id}}, Stale: []wire.ID{id}, Revoked: []device.Problem{{}}},
 		{Fetched: &device.Fetched{Problems: []device.Problem{{}}, Summaries: []device.Summary{{}}}, Tombstone: &commit.Tombstone{}},
 		{ // each list at its limit
@@ -67,6 +72,7 @@ func ofDevices() []decodetest.Decoder {
 	} {
 		seeds = append(seeds, m.Append(nil))
 	}
+
 	signal := peering.Signal{Kind: peering.Offer, From: peering.NodeID{1}, Body: "offer"}
 	return []decodetest.Decoder{
 		of("device.DecodeOfDevice", device.DecodeOfDevice, 640<<10, seeds...),
@@ -79,7 +85,8 @@ func ofDevices() []decodetest.Decoder {
 func FuzzMessagesOfDevices(f *testing.F) { decodetest.Fuzz(f, ofDevices()) }
 
 // values have an origin.
-var values = wire.ValuesOf(wire.WithValue(context.Background(), "name", "text")).FromSession(wire.Origin{Principal: "ann", Client: true, Session: true, Direct: true}, 1)
+var values = wire.ValuesOf(wire.WithValue(context.Background(), "name", "text")).FromSession(wire.Origin{Principal: "ann",
+	Client: true, Session: true, Direct: true}, 1)
 
 // narrow leaves the fuzzer so little to spare that it finds what is allocated and not counted.
 var narrow = meter.Scale{Spare: 16 << 10}
@@ -92,32 +99,59 @@ func ofSessions() []decodetest.Decoder {
 		Values: values, Stamps: []wire.Stamp{{Silo: 1}},
 		Once: "once", Silo: "silo", Only: "only", Key: "key",
 	}
+
 	failure := errors.Join(
 		&wire.CallError{To: id, Method: "Add", Cause: wire.ErrUnknown, Call: request.ID}, &wire.InDoubt{ID: request.ID},
 		&wire.NotEverywhere{Variable: "notes", Silos: []string{"a"}}, &crdt.NoRights{Want: 1}, &wire.OverQuota{Quota: "Calls", Wait: 1},
 	)
+
 	reply := protocol.Reply{Status: protocol.Failed, Body: []byte("body"), Novelties: [][]byte{{1}}, Stamps: request.Stamps, Texts: []string{"a"}}
 	view := exchange.Message{
 		Type: exchange.Compare, View: "sales", Batch: []byte("from"), Drop: []uint64{1}, Cells: make([]exchange.Cell, 1),
 		Entries: [][]byte{{1}}, Failure: &wire.OperatorError{Operator: "sales"},
 	}
+
 	full := exchange.Message{Entries: make([][]byte, 10_000)}
 	return []decodetest.Decoder{
 		of("protocol.DecodeRequest", protocol.DecodeRequest, 0, request.Append(nil)),
 		of("protocol.DecodeReply", protocol.DecodeReply, 128<<10, reply.Append(nil), (&protocol.Reply{Error: failure}).Append(nil)),
 		of("exchange.Decode", exchange.Decode, 0, view.Encode(), full.Encode()),
-		{Name: "wire.DecodeError", Decode: func(b []byte) { _ = wire.DecodeError(b, nil) }, Constant: 128 << 10, Seeds: [][]byte{wire.AppendError(nil, failure, nil)}},
+		{
+			Name:     "wire.DecodeError",
+			Decode:   func(b []byte) { _ = wire.DecodeError(b, nil) },
+			Constant: 128 << 10,
+			Seeds:    [][]byte{wire.AppendError(nil, failure, nil)},
+		},
 	}
 }
 
 // ofClients are the decoders of what a client sends to the silos' port.
 func ofClients() []decodetest.Decoder {
 	attempt := commit.Attempt{ID: commit.ID{Client: 1, Seq: 2}, N: 1}
-	reads, ops := []commit.Read{{Key: commit.StateKey{Grain: id, State: 1}, Version: attempt}}, []commit.Operation{{Variable: id, Op: []byte("op")}}
+	reads := []commit.Read{{Key: commit.StateKey{Grain: id, State: 1}, Version: attempt}}
+	ops := []commit.Operation{{Variable: id, Op: []byte("op")}}
 	checks := []commit.Check{{Variable: id, At: 1}}
-	call := link.CallRequest{To: id, Method: 1, Args: []byte("args"), Chain: []link.Link{{Grain: id}}, Changes: ops, Values: values, Background: &wire.Background{ID: 1}}
+
+	call := link.CallRequest{
+		To:         id,
+		Method:     1,
+		Args:       []byte("args"),
+		Chain:      []link.Link{{Grain: id}},
+		Changes:    ops,
+		Values:     values,
+		Background: &wire.Background{ID: 1},
+	}
+
 	call.Block.Attempt = attempt
-	propose := link.LeaderRequest{Op: link.OpPropose, Entry: []byte("entry"), Reads: reads, Checks: checks, Copies: checks, Proposals: []link.Proposed{{Entry: []byte("e")}}}
+	propose := link.LeaderRequest{
+		Op:        link.OpPropose,
+		Entry:     []byte("entry"),
+		Reads:     reads,
+		Checks:    checks,
+		Copies:    checks,
+		Proposals: []link.Proposed{{Entry: []byte("e")}},
+	}
+
 	decision := commit.Decision{Attempt: attempt, Reads: reads, Writes: []commit.Write{{Key: reads[0].Key}}, Ops: ops, Checks: checks}
 	fields := func(numbers ...protowire.Number) (b []byte) {
 		for _, n := range numbers {
@@ -125,10 +159,12 @@ func ofClients() []decodetest.Decoder {
 		}
 		return b
 	}
+
 	var sources []byte
 	for n := range 30_000 {
 		sources = wire.AppendBytes(sources, 7, wire.AppendString(nil, 1, strconv.FormatInt(int64(n), 36)))
 	}
+
 	entry := commit.EncodeEntry(decision, commit.Register{})
 	imported := commit.Import{Entries: []commit.GlobalEntry{{Changes: []commit.GlobalChange{{Variable: id}}}}}
 	return []decodetest.Decoder{
@@ -166,8 +202,10 @@ var points = wire.Codec[point]{
 			case 2:
 				p.Y, err = f.Uint()
 			}
+
 			return err
 		})
+
 		return p, err
 	},
 }
@@ -177,20 +215,26 @@ func ofQuestions(t testing.TB) (all []decodetest.Decoder) {
 	question := func(number uint64, mask []byte) []byte {
 		return wire.AppendBytes(wire.AppendBytes(wire.AppendUint(nil, 1, number), 2, []byte{2 << 3, 1, 1 << 3, 1}), 3, mask)
 	}
+
 	few, wide := wire.AppendUint(nil, 1, uint64(5)), []byte(nil)
 	for n := range protowire.Number(3000) {
 		wide = wire.AppendBytes(wide, n+1, few)
 	}
+
 	var huge []byte
 	for n := range protowire.Number(50_000) {
 		huge = wire.AppendBytes(huge, n+1, few)
 	}
+
 	seeds := [][]byte{question(1, huge), question(1, nil), question(1, few), question(4, few), question(1, wide), question(4, wide)}
-	set, registers, m := crdt.NewSet[point](), crdt.NewRegisterMap(points, points), &crdt.Minter{Actor: 1}
+	set := crdt.NewSet[point]()
+	registers := crdt.NewRegisterMap(points, points)
+	m := &crdt.Minter{Actor: 1}
 	for n := range uint64(50) {
 		set.Add(m, point{n, 1})
 		registers.Set(1, 1, point{n, 1}, point{})
 	}
+
 	for _, v := range []struct {
 		kind  wire.Kind
 		state []byte
@@ -206,6 +250,7 @@ func ofQuestions(t testing.TB) (all []decodetest.Decoder) {
 			Name: "a question about a " + v.kind.Name(), Decode: func(b []byte) { lattice.Answer(state, b) }, Seeds: seeds, Constant: 2 << 20,
 		})
 	}
+
 	return all
 }
 
@@ -215,20 +260,24 @@ func ofMethods() (all []decodetest.Decoder) {
 	for n := range protowire.Number(6) {
 		seeds = append(seeds, wire.AppendBytes(nil, n+1, wire.AppendString(nil, 1, "text")))
 	}
+
 	for _, kind := range append(sagas.Shared(), stream.Kind(stream.Of[string]("said"), stream.TextCodec[string]())) {
 		if kind.Grain() == nil || strings.Contains(strings.ToLower(kind.Name()), "leave") { // That saga is like the other.
 			continue
 		}
+
 		for _, method := range kind.Grain().Methods {
 			if method == nil {
 				continue
 			}
+
 			decode := reflect.Indirect(reflect.ValueOf(method)).FieldByName("Args").FieldByName("Decode")
 			all = append(all, decodetest.Decoder{Name: kind.Name() + "." + method.Info().Name, Seeds: seeds, Decode: func(b []byte) {
 				decode.Call([]reflect.Value{reflect.ValueOf(b)})
 			}})
 		}
 	}
+
 	pull := &wire.StreamMethod[struct{}, struct{}]{}
 	return append(all, decodetest.Decoder{Name: "a pull of a stream", Seeds: seeds, Decode: func(b []byte) { pull.Joins(new(wire.Streams), b) }})
 }
@@ -242,6 +291,7 @@ func ofApplication() (all []decodetest.Decoder) {
 		}
 		return b
 	}
+
 	seeds := [][]byte{nested(1), nested(3), nested(12), {3 << 3, 2}, {3<<3 | 2, 1, 2}, wire.AppendBytes(nil, 4, nested(1))}
 	for _, kind := range Grains() {
 		if g := kind.Grain(); g != nil && !g.Sealed {
@@ -252,12 +302,14 @@ func ofApplication() (all []decodetest.Decoder) {
 					}})
 				}
 			}
+
 			post := values.Append(wire.AppendBytes(wire.AppendUint(nil, 1, uint64(1)), 12, nested(2)), 13)
 			all = append(all, decodetest.Decoder{Name: "a durable call", Seeds: [][]byte{post}, Decode: func(b []byte) {
 				_ = wire.WeighCall(kind, wire.DeliverNumber-1, b, narrow)
 			}})
 		}
 	}
+
 	return all
 }
 
@@ -281,22 +333,28 @@ func TestEachDecoderOfStrangersIsFuzzed(t *testing.T) {
 		"wire.DecodeOverQuota": "it is a part of a greeting, whose target is in package session",
 		"wire.DecodeFailure":   "it is a type",
 	}
+
 	for _, d := range slices.Concat(ofDevices(), ofSessions(), ofClients()) {
 		known[d.Name] = "fuzzed"
 	}
-	call, found := regexp.MustCompile(`\b[a-z]+\.Decode\w*`), 0
+
+	call := regexp.MustCompile(`\b[a-z]+\.Decode\w*`)
+	found := 0
 	for _, pattern := range []string{"gateway/*.go", "session/*.go", "edge/lines.go", "edge/internal/peer/*.go"} {
 		files, err := filepath.Glob("../../../cluster/" + pattern)
 		require.NoError(t, err)
 		require.NotEmpty(t, files, pattern)
+
 		for _, file := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
 			source, err := os.ReadFile(file)
 			require.NoError(t, err)
+
 			for _, name := range call.FindAllString(string(source), -1) {
 				found++
 				require.NotEmpty(t, known[name], "%s calls %s. Add it to a target, or say here why no stranger reaches it", file, name)
 			}
 		}
 	}
+
 	require.Greater(t, found, len(known)/2)
 }

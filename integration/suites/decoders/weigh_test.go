@@ -36,10 +36,12 @@ var quiet = slog.New(slog.DiscardHandler)
 // harbour runs a test with a silo, in simulated time.
 func harbour(t *testing.T, config silo.Config, test func(*testing.T, *silo.Silo, silo.Config)) {
 	synctest.Test(t, func(t *testing.T) {
-		config.Network, config.Memory, config.Advertise, config.Logger, config.Grains = silo.NewNetwork(), silo.NewMemory(), "silo:7000", quiet, append(Grains(), config.Grains...)
+		config.Network, config.Memory, config.Advertise, config.Logger, config.Grains = silo.NewNetwork(),
+			silo.NewMemory(), "silo:7000", quiet, append(Grains(), config.Grains...)
 		s, err := silo.Start(t.Context(), config)
 		require.NoError(t, err)
 		defer func() { assert.NoError(t, s.Stop(t.Context())) }()
+
 		test(t, s, config)
 	})
 }
@@ -54,6 +56,7 @@ func sessionWith(t *testing.T, s *silo.Silo) (_ wire.AtCaller, leave func()) {
 	for _, k := range Shared() {
 		kinds[k.Name()] = k
 	}
+
 	link, err := remote.Keep(remote.Config{URLs: "wss://silo/edge", Dial: pipeTo(s), Kinds: kinds, Patience: time.Minute})
 	require.NoError(t, err)
 	require.NoError(t, link.Await(t.Context()))
@@ -77,7 +80,8 @@ func stack(n int) *Stack {
 
 // calls send so many crates.
 func calls(ctx context.Context, c grains.Caller, n int) map[string]func() error {
-	dock, crates := GetDock(c, "north"), make([]Crate, n)
+	dock := GetDock(c, "north")
+	crates := make([]Crate, n)
 	failure := func(_ int, err error) error { return err }
 	return map[string]func() error{
 		"a list": func() error { return failure(dock.List(ctx, crates)) },
@@ -132,9 +136,11 @@ func TestStrangersAreWeighedAndSilosAreNot(t *testing.T) {
 		ctx := t.Context()
 		guest, leave := sessionWith(t, s)
 		defer leave()
+
 		atPort, err := cluster.Connect(ctx, cluster.Config{Silos: "silo:7000", Network: config.Network.Messages, Grains: Shared(), Logger: quiet})
 		require.NoError(t, err)
 		defer atPort.Close()
+
 		for who, ways := range map[string]func(n int) map[string]func() error{
 			"a session's call":   func(n int) map[string]func() error { return calls(ctx, guest, n) },
 			"a session's change": func(n int) map[string]func() error { return changes(ctx, guest, n) },
@@ -146,10 +152,12 @@ func TestStrangersAreWeighedAndSilosAreNot(t *testing.T) {
 				require.ErrorIs(t, err, grains.ErrNotExecuted, "%s with %s", who, what)
 				require.ErrorContains(t, err, "Send fewer elements", "%s with %s", who, what)
 			}
+
 			for what, send := range ways(moderate) {
 				require.NoError(t, send(), "%s with %s", who, what)
 			}
 		}
+
 		require.NoError(t, calls(ctx, s, heavy)["a durable call"]())
 		require.NoError(t, changes(ctx, s, heavy)["elements"]())
 		all, err := Yard.On(guest).Len(ctx)
@@ -184,22 +192,32 @@ func TestADeviceWeighsWhatAPeerSends(t *testing.T) {
 	for _, k := range Shared() {
 		kinds[k.Name()] = k
 	}
+
 	m := device.New(device.Config{Kinds: kinds, Now: func() int64 { return 1 }, Random: rand.Uint64, MaxPending: 8 << 20})
 	m.Start()
 	m.Meet(1)
 	id := wire.NewID(Yard.Name, "")
 	require.NoError(t, m.Hold(id))
 	sent := uint64(0)
-	// takes says whether the device keeps a change of a peer.
+
+	// takes reports whether the device keeps a change of a peer.
 	takes := func(from device.PeerID, crates int) bool {
 		m.Take()
 		sent++
 		op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: texts(crates)}, crdt.StringCodec[string]())
-		c := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + crdt.Actor(sent), Device: sent, Born: 1}, Variable: id, Number: 1, Last: uint64(crates), Op: op}
+		c := commit.Change{
+			Opening:  commit.Opening{Name: crdt.FirstOpening + crdt.Actor(sent), Device: sent, Born: 1},
+			Variable: id,
+			Number:   1,
+			Last:     uint64(crates),
+			Op:       op,
+		}
+
 		c.Seal()
 		require.NoError(t, m.Receive(from, device.Message{Share: &device.Share{Variable: id, Changes: []commit.Change{c}}}), "the connection stays")
 		return len(m.Take().Records) > 0
 	}
+
 	m.Meet(2)
 	require.True(t, takes(1, 10))
 	require.False(t, takes(1, 5*heavy))
@@ -219,6 +237,7 @@ func TestAStartOfASagaNamesNoSignal(t *testing.T) {
 	harbour(t, silo.Config{}, func(t *testing.T, s *silo.Silo, _ silo.Config) {
 		guest, leave := sessionWith(t, s)
 		defer leave()
+
 		kind, _, _ := Shipping.Declaration()
 		k := Shared()[slices.IndexFunc(Shared(), func(k wire.Kind) bool { return k.Name() == kind })]
 		i := slices.IndexFunc(k.Grain().Methods, func(m wire.Handler) bool { return m != nil && m.Info().Name == "Start" })
@@ -236,20 +255,28 @@ func TestAHeavyChangeOfADeviceIsRefusedAlone(t *testing.T) {
 		phone, err := edge.Open(ctx, edge.Config{Sync: "wss://silo/edge", Dial: pipeTo(s), Grains: Shared(), Logger: quiet})
 		require.NoError(t, err)
 		defer phone.Close()
+
 		require.NoError(t, phone.Hold(ctx, Yard.On(phone)))
 		require.ErrorIs(t, Yard.On(phone).Add(ctx, numbered(heavy)...), grains.ErrTooLarge, "the writer is told at once")
 
 		// This device takes the crates for texts, so only the silo can tell.
 		texted := variable.Set[string](Yard.Name)
-		phone, err = edge.Open(ctx, edge.Config{Sync: "wss://silo/edge", Dial: pipeTo(s), Logger: quiet, Grains: []grains.Kind{variable.SetKind(texted, crdt.StringCodec[string]())}})
+		phone, err = edge.Open(ctx, edge.Config{
+			Sync:   "wss://silo/edge",
+			Dial:   pipeTo(s),
+			Logger: quiet,
+			Grains: []grains.Kind{variable.SetKind(texted, crdt.StringCodec[string]())},
+		})
 		require.NoError(t, err)
 		defer phone.Close()
+
 		require.NoError(t, phone.Hold(ctx, texted.On(phone)))
 		require.NoError(t, texted.On(phone).Add(ctx, texts(heavy)...))
 		require.NoError(t, texted.On(phone).Add(ctx, string(wire.AppendInt(nil, 1, -1))))
 		_ = phone.Flush(ctx) // it may tell of the refusal
 		require.Len(t, phone.Refused(), 1)
 		require.ErrorContains(t, phone.Refused()[0], "Send fewer elements")
+
 		synctest.Wait()
 		all, err := Yard.On(s).Len(ctx)
 		require.NoError(t, err)
@@ -261,7 +288,9 @@ func TestAHeavyChangeOfADeviceIsRefusedAlone(t *testing.T) {
 type container [120 << 10]byte
 
 func TestASmallChangeOfAGroupIsWeighedBeforeARuleDecodesIt(t *testing.T) {
-	containers, texted := variable.Set[container]("containers"), variable.Set[string]("containers")
+	containers := variable.Set[container]("containers")
+	texted := variable.Set[string]("containers")
+
 	codec := wire.Codec[container]{
 		Append: func(b []byte, c container) []byte { return append(b, c[0]) },
 		Decode: func(b []byte) (c container, _ error) {
@@ -269,28 +298,40 @@ func TestASmallChangeOfAGroupIsWeighedBeforeARuleDecodesIt(t *testing.T) {
 			return c, nil
 		},
 	}
+
 	var shown atomic.Int32
 	counts := func(context.Context, rules.Request[rules.Single], container) (bool, error) {
 		shown.Add(1)
 		return true, nil
 	}
+
 	config := silo.Config{
 		Grains: []grains.Kind{variable.SetKind(containers, codec)},
 		Rules:  []rules.Rule{rules.Read(containers, rules.Anybody), rules.Add(containers, rules.Anybody, counts)},
 	}
+
 	harbour(t, config, func(t *testing.T, s *silo.Silo, _ silo.Config) {
 		ctx := t.Context()
+
 		// This device takes the containers for texts, so only the silo can tell.
-		phone, err := edge.Open(ctx, edge.Config{Sync: "wss://silo/edge", Dial: pipeTo(s), Logger: quiet, Grains: []grains.Kind{variable.SetKind(texted, crdt.StringCodec[string]())}})
+		phone, err := edge.Open(ctx, edge.Config{
+			Sync:   "wss://silo/edge",
+			Dial:   pipeTo(s),
+			Logger: quiet,
+			Grains: []grains.Kind{variable.SetKind(texted, crdt.StringCodec[string]())},
+		})
 		require.NoError(t, err)
 		defer phone.Close()
+
 		require.NoError(t, phone.Hold(ctx, texted.On(phone)))
+
 		// add makes a group of two changes. The first has less than 1 KiB.
 		add := func(n int) error {
 			var all []string
 			for i := range n {
 				all = append(all, string([]byte{byte(i)}))
 			}
+
 			require.NoError(t, phone.Group(ctx, func(ctx context.Context) error {
 				return errors.Join(texted.On(phone).Add(ctx, all...), texted.On(phone).Add(ctx, "\xff"))
 			}))

@@ -37,10 +37,12 @@ func (a *applicant) mayRead(ctx context.Context, r grains.Reading) error {
 	if r.Principal != "ada" || a.isMember.Load() {
 		return nil
 	}
+
 	select {
 	case a.refusing <- struct{}{}:
 	default:
 	}
+
 	backoff.Sleep(ctx, time.Second)
 	return errors.New("only members read")
 }
@@ -100,13 +102,19 @@ func TestARefusalThatIsUnderWayDoesNotAnswerALaterRead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a := newApplicant(t)
-		notes, earlier := Notes.At(a, "team/a"), make(chan error, 1)
-		go func() { _, err := notes.Len(t.Context()); earlier <- err }()
+		notes := Notes.At(a, "team/a")
+		earlier := make(chan error, 1)
+		go func() {
+			_, err := notes.Len(t.Context())
+			earlier <- err
+		}()
+
 		<-a.refusing
 		a.isMember.Store(true)
 		n, err := notes.Len(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
+
 		<-earlier
 	})
 }
@@ -122,9 +130,12 @@ func TestARefusalThatIsUnderWayDoesNotEndALaterHold(t *testing.T) {
 				notes := Notes.At(a, "team/a")
 				a.isMember.Store(true)
 				require.NoError(t, a.Hold(t.Context(), notes))
-				if a.isMember.Store(false); byRecheck {
+				a.isMember.Store(false)
+
+				if byRecheck {
 					require.NoError(t, a.cluster.Silo(0).Recheck(t.Context(), notes.ID()))
 				}
+
 				<-a.refusing
 				a.isMember.Store(true)
 				require.NoError(t, a.Hold(t.Context(), notes))

@@ -37,6 +37,7 @@ func flush(t *testing.T, d *graintest.Device) error {
 func requireDropped(t *testing.T, n *edge.Node, changes int) {
 	t.Helper()
 	require.Len(t, n.Refused(), changes)
+
 	for _, r := range n.Refused() {
 		require.ErrorIs(t, r, edge.ErrRefused)
 		require.ErrorIs(t, r, edge.ErrDropped)
@@ -46,27 +47,34 @@ func requireDropped(t *testing.T, n *edge.Node, changes int) {
 
 func TestChangesOfANewVariableWaitForTheLastSilo(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, withoutClicks(Grains())), t.Context()
+		c := graintest.Start(t, 3, withoutClicks(Grains()))
+		ctx := t.Context()
 		d := c.DeviceWith("ada", edge.Config{Grains: Shared()})
 		require.ErrorIs(t, d.Hold(ctx, Clicks.At(d, "ada"), Title.At(d, "ada")), edge.ErrNotHeld)
+
 		for range 600 { // more than one hand-in takes
 			require.NoError(t, Clicks.At(d, "ada").Add(ctx, 1))
 		}
+
 		for i := range 3 {
 			d.Connect()
 			require.NoError(t, Title.At(d, "ada").Set(ctx, "not held up"))
 			require.ErrorContains(t, flush(t, d), "clicks")
 			require.Equal(t, 600, d.Status().Pending)
 			require.Contains(t, d.Status().Waits, "clicks")
+
 			if err := d.CatchUp(ctx); err != nil {
 				require.ErrorIs(t, err, grains.ErrNoSuchKind)
 			}
+
 			c.Upgrade(i, Grains())
 		}
+
 		d.Connect()
 		require.NoError(t, flush(t, d))
 		require.Empty(t, d.Refused())
 		require.Empty(t, d.Status().Waits)
+
 		time.Sleep(time.Second)
 		require.EqualValues(t, 600, must(Clicks.At(c.Silo(1), "ada").Value(variable.WithLevel(ctx, variable.All))))
 	})
@@ -81,15 +89,18 @@ func TestAHookThatHangsDelaysOtherVariablesOnce(t *testing.T) {
 			}
 			return ctx.Err()
 		}})
+
 		d := c.Device("ada")
 		require.NoError(t, Clicks.At(d, "ada").Add(t.Context(), 1))
 		time.Sleep(6 * time.Second)
+
 		for range 30 {
 			require.NoError(t, Title.At(d, "ada").Set(t.Context(), "not held up"))
 			time.Sleep(500 * time.Millisecond)
 			require.Equal(t, 1, d.Status().Pending)
 			require.Contains(t, d.Status().Waits, "authorization has not decided")
 		}
+
 		mended.Store(true)
 		require.NoError(t, flush(t, d))
 		require.Empty(t, d.Refused())
@@ -101,6 +112,7 @@ func TestAChangeThatNoBuildDeclaresIsRefused(t *testing.T) {
 		d := graintest.Start(t, 1, withoutClicks(Grains())).DeviceWith("ada", edge.Config{Grains: Shared()})
 		require.NoError(t, Clicks.At(d, "ada").Add(t.Context(), 3))
 		require.Error(t, flush(t, d))
+
 		d.Upgrade(withoutClicks(Shared()))
 		require.NoError(t, flush(t, d))
 		requireDropped(t, d.Node, 1)
@@ -111,7 +123,8 @@ func TestAChangeThatNoBuildDeclaresIsRefused(t *testing.T) {
 
 func TestADeviceKeepsWhatItsBuildDoesNotDeclare(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
 		d := c.Device("ada")
 		for _, user := range []string{"changed", "kept", "released"} {
 			require.NoError(t, Clicks.At(c, user).Add(ctx, 7))
@@ -150,8 +163,13 @@ func TestADeviceKeepsWhatItsBuildDoesNotDeclare(t *testing.T) {
 // A device cannot tell whether a peer's build is newer or older than its own. So only the maker of a change gives it up.
 func TestChangesThatAPeerPassesOn(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{Grains: withoutClicks(Grains())})
-	laptop := f.phone("ada", func(c *edge.Config, _ *radio) { c.Grains, c.Listen = withoutClicks(Shared()), "127.0.0.1:0" })
+	laptop := f.phone("ada", func(c *edge.Config, _ *radio) {
+		c.Grains = withoutClicks(Shared())
+		c.Listen = "127.0.0.1:0"
+	})
+
 	tablet := f.phone("ada", func(c *edge.Config, _ *radio) { c.Peers = []string{laptop.Addr()} })
 	tablet.until(func(s edge.Status) bool { return s.Peers == 1 })
 	tablet.leave()
@@ -160,7 +178,8 @@ func TestChangesThatAPeerPassesOn(t *testing.T) {
 	require.NoError(t, laptop.Flush(f.ctx))
 	require.Equal(t, 1, laptop.Status().Pending)
 
-	tablet.config.Grains, tablet.config.Peers = withoutClicks(Shared()), nil
+	tablet.config.Grains = withoutClicks(Shared())
+	tablet.config.Peers = nil
 	tablet.restart()
 	tablet.back()
 	requireDropped(t, tablet.Node, 1)

@@ -44,6 +44,7 @@ var errFired = errors.New("ada works here no more")
 
 func TestNotHeldIsNeverEmpty(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	ctx, p := f.ctx, f.phone("ada", offline)
 	_, err := Notes.At(p, "ada").Len(ctx)
@@ -53,13 +54,16 @@ func TestNotHeldIsNeverEmpty(t *testing.T) {
 	require.ErrorContains(t, err, "call Create")
 	require.ErrorIs(t, Notes.At(p, "ada").Remove(ctx, "x"), edge.ErrNotHeld, "it would remove nothing")
 	require.NoError(t, Notes.At(p, "ada").Add(ctx, "x"))
+
 	_, err = Notes.At(p, "ada").Len(ctx)
 	require.ErrorIs(t, err, edge.ErrNotHeld)
 	_, err = dataflow.On(p, Popular).Len(ctx)
 	require.ErrorIs(t, err, edge.ErrNotHeld)
+
 	for _, err := range Notes.At(p, "ada").Watch(ctx, nil) {
 		require.ErrorIs(t, err, edge.ErrNotHeld)
 	}
+
 	require.ErrorIs(t, p.Hold(ctx, Clicks.At(p, "ada")), edge.ErrNotHeld)
 	require.ErrorIs(t, variable.Counter("unknown").On(p).Add(ctx, 1), grains.ErrNoSuchKind)
 
@@ -73,27 +77,32 @@ func TestNotHeldIsNeverEmpty(t *testing.T) {
 
 func TestWhatNoSiloHasConfirmedIsHidden(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	var later atomic.Int64
 	p := f.phone("ada", func(c *edge.Config, _ *radio) {
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
 	})
 	require.NoError(t, Clicks.At(p, "ada").Add(f.ctx, 1))
+
 	f.counts(Clicks.At(p, "ada"), 1)
 	p.leave()
 	later.Store(int64(29 * 24 * time.Hour))
 	p.restart()
 	require.EqualValues(t, 1, must(Clicks.At(p, "ada").Value(f.ctx)))
+
 	later.Store(int64(31 * 24 * time.Hour))
 	_, err := Clicks.At(p, "ada").Value(f.ctx)
 	require.ErrorIs(t, err, edge.ErrNotHeld)
 	require.ErrorContains(t, err, "no silo has confirmed it")
+
 	p.back()
 	f.counts(Clicks.At(p, "ada"), 1)
 }
 
 func TestARefusedChangeIsTakenBackAndKept(t *testing.T) {
 	t.Parallel()
+
 	var rules rules
 	f := start(t, 1, silo.Config{Authorize: rules.write})
 	ctx, p := f.ctx, f.phone("ada")
@@ -101,6 +110,7 @@ func TestARefusedChangeIsTakenBackAndKept(t *testing.T) {
 	rules.set(fmt.Errorf("the directory is down: %w", grains.ErrNotExecuted))
 	require.NoError(t, Notes.At(p, "ada").Add(ctx, "secret"))
 	require.NoError(t, Clicks.At(p, "ada").Add(ctx, 1))
+
 	f.counts(Clicks.At(f.silos[0], "ada"), 1)
 	require.Eventually(t, func() bool { return rules.asked.Load() > 1 }, patience, tick)
 	require.Contains(t, p.Pending()[0].Waits, "the directory is down", "a hook that cannot decide refuses nothing")
@@ -109,6 +119,7 @@ func TestARefusedChangeIsTakenBackAndKept(t *testing.T) {
 	require.NoError(t, p.Flush(ctx))
 	require.Empty(t, f.now(Notes.At(p, "ada")))
 	require.Empty(t, f.now(Notes.At(f.silos[0], "ada")))
+
 	p.restart()
 	refused := p.Refused()
 	require.Len(t, refused, 1)
@@ -116,6 +127,7 @@ func TestARefusedChangeIsTakenBackAndKept(t *testing.T) {
 	require.ErrorIs(t, refused[0], grains.ErrDenied)
 	require.ErrorContains(t, refused[0], errFired.Error())
 	require.Equal(t, []string{"secret"}, f.now(Notes.At(refused[0], refused[0].Variable.Key())))
+
 	p.Dismiss(refused...)
 	p.restart()
 	require.Empty(t, p.Refused())
@@ -124,18 +136,21 @@ func TestARefusedChangeIsTakenBackAndKept(t *testing.T) {
 // A build of the silos that lacks a variable may be replaced by one that has it.
 func TestChangesOfAnUnknownVariableWait(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{Grains: slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Name() == "clicks" })})
 	p := f.phone("ada")
 	require.NoError(t, Clicks.At(p, "ada").Add(f.ctx, 1))
 	require.NoError(t, Notes.At(p, "ada").Add(f.ctx, "not held up"))
 	f.shows(Notes.At(f.silos[0], "ada"), "not held up")
 	require.Eventually(t, func() bool { return len(p.Pending()) == 1 && p.Pending()[0].Waits != "" }, patience, tick)
+
 	ctx, cancel := context.WithTimeout(f.ctx, 10*time.Millisecond)
 	defer cancel()
+
 	require.ErrorContains(t, p.Flush(ctx), "does not have variable clicks")
 }
 
-// revokes says whether a revocation reaches a device that stays online, if authorization is asked at an interval.
+// revokes reports whether a revocation reaches a device that stays online, if authorization is asked at an interval.
 func revokes(t *testing.T, every, within time.Duration) bool {
 	var rules rules
 	f := start(t, 1, silo.Config{AuthorizeRead: rules.read}, silo.EdgeConfig{Every: every})
@@ -143,12 +158,15 @@ func revokes(t *testing.T, every, within time.Duration) bool {
 	require.NoError(t, p.Hold(f.ctx, Notes.At(p, "ada"), Clicks.At(p, "ada")))
 	ctx, cancel := context.WithTimeout(f.ctx, within)
 	defer cancel()
+
 	for _, err := range Notes.At(p, "ada").Watch(ctx, nil) {
-		if rules.set(errFired); err != nil {
+		rules.set(errFired)
+		if err != nil {
 			require.Contains(t, p.Held(), Clicks.At(p, "ada").ID())
 			return errors.Is(err, grains.ErrDenied) && !slices.Contains(p.Held(), Notes.At(p, "ada").ID())
 		}
 	}
+
 	return false
 }
 
@@ -160,17 +178,23 @@ func TestAuthorizationIsAskedAgain(t *testing.T) {
 
 func TestRevocationArrivesAtTheNextContact(t *testing.T) {
 	t.Parallel()
+
 	var rules rules
 	f := start(t, 1, silo.Config{AuthorizeRead: rules.read})
 	disk := store.NewMemory()
-	ctx, p := f.ctx, f.phone("ada", func(c *edge.Config, _ *radio) { c.Dir, c.Store = "", disk })
+	ctx, p := f.ctx, f.phone("ada", func(c *edge.Config, _ *radio) {
+		c.Dir = ""
+		c.Store = disk
+	})
 	require.NoError(t, Notes.At(f.silos[0], "ada").Add(ctx, "confidential"))
+
 	f.shows(Notes.At(p, "ada"), "confidential")
 	p.leave()
 	rules.set(errFired)
 	f.shows(Notes.At(p, "ada"), "confidential")
 	p.back()
 	require.Eventually(t, func() bool { return !slices.Contains(p.Held(), Notes.At(p, "ada").ID()) }, patience, tick)
+
 	_, err := Notes.At(p, "ada").Len(ctx)
 	require.ErrorIs(t, err, grains.ErrDenied)
 	require.ErrorContains(t, err, errFired.Error())
@@ -188,6 +212,7 @@ func TestRevocationArrivesAtTheNextContact(t *testing.T) {
 // The record of a process says what it has written, and must not tell that to somebody who may not read it.
 func TestTheRecordOfAProcessIsAsSecretAsItsOutputs(t *testing.T) {
 	t.Parallel()
+
 	rules := rules{kind: "shouts"}
 	rules.set(errFired)
 	f := start(t, 1, silo.Config{AuthorizeRead: rules.read})
@@ -196,6 +221,7 @@ func TestTheRecordOfAProcessIsAsSecretAsItsOutputs(t *testing.T) {
 	p := f.phone("ada")
 	record := variable.By[string](variable.Set[string]("dataflow.outputs")).At(p, "shout\x00ada")
 	require.ErrorIs(t, p.Hold(f.ctx, record), grains.ErrDenied)
+
 	rules.set(nil)
 	require.NoError(t, p.Hold(f.ctx, record))
 	require.NoError(t, record.Add(f.ctx, "forged"))
@@ -205,10 +231,16 @@ func TestTheRecordOfAProcessIsAsSecretAsItsOutputs(t *testing.T) {
 
 func TestNoRoomLeft(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	disk := store.NewMemory()
-	ctx, p := f.ctx, f.phone("ada", func(c *edge.Config, _ *radio) { c.Dir, c.Store, c.MaxPending = "", disk, 100_000 })
+	ctx, p := f.ctx, f.phone("ada", func(c *edge.Config, _ *radio) {
+		c.Dir = ""
+		c.Store = disk
+		c.MaxPending = 100_000
+	})
 	require.NoError(t, p.Hold(ctx, Lonely.At(p, "ada")))
+
 	disk.Limit(20_000)
 	large := strings.Repeat("x", 30_000)
 	require.NoError(t, Lonely.At(f.silos[0], "ada").Add(ctx, large))
@@ -219,24 +251,29 @@ func TestNoRoomLeft(t *testing.T) {
 	require.ErrorIs(t, Lonely.At(p, "ada").Add(ctx, large+"!"), edge.ErrFull)
 	require.NoError(t, Lonely.At(p, "ada").Add(ctx, "small"), "a change is written without the copies")
 	require.Equal(t, []string{"small", large}, f.now(Lonely.At(p, "ada")))
+
 	disk.Limit(0)
 	for range 3 {
 		require.NoError(t, Lonely.At(p, "ada").Add(ctx, large))
 	}
+
 	err := Lonely.At(p, "ada").Add(ctx, large)
 	require.ErrorIs(t, err, edge.ErrFull)
 	require.ErrorContains(t, err, "MaxPending")
 	require.ErrorIs(t, Lonely.At(p, "ada").Add(ctx, strings.Repeat(large, 40)), grains.ErrTooLarge)
+
 	p.back()
 	f.shows(Lonely.At(f.silos[0], "ada"), "small", large)
 }
 
 func TestOpeningAndAdmission(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	p := f.phone("stranger")
 	_, err := edge.Open(f.ctx, p.config)
 	require.ErrorIs(t, err, edge.ErrInUse)
+
 	_, err = p.Online(f.ctx)
 	require.ErrorAs(t, err, new(*edge.SessionRefused))
 	require.ErrorIs(t, err, edge.ErrOffline)
@@ -251,6 +288,7 @@ func TestOpeningAndAdmission(t *testing.T) {
 		require.ErrorAs(t, err, &wrong)
 		require.Equal(t, field, wrong.Field)
 	}
+
 	for value, want := range map[string]any{"\x08\x63": new(*edge.NewerStore), "\xff": new(*edge.Damaged)} {
 		disk := store.NewMemory()
 		require.NoError(t, disk.Write(f.ctx, []store.Record{{Key: "m", Value: []byte(value)}}, true))
@@ -262,11 +300,14 @@ func TestOpeningAndAdmission(t *testing.T) {
 // The changes of one user must not be made in another's name, nor bases of two clusters be joined.
 func TestAStoreStaysWithItsUserAndCluster(t *testing.T) {
 	t.Parallel()
-	f, other := start(t, 1, silo.Config{}), start(t, 1, silo.Config{})
+
+	f := start(t, 1, silo.Config{})
+	other := start(t, 1, silo.Config{})
 	ctx, p := f.ctx, f.phone("ada")
 	require.NoError(t, Notes.At(f.silos[0], "ada").Add(ctx, "here"))
 	require.NoError(t, Notes.At(other.silos[0], "ada").Add(ctx, "there"))
 	require.NoError(t, p.Hold(ctx, Notes.At(p, "ada")))
+
 	p.leave()
 	require.NoError(t, Notes.At(p, "ada").Add(ctx, "waits"))
 	ada := p.config
@@ -285,6 +326,7 @@ func TestAStoreStaysWithItsUserAndCluster(t *testing.T) {
 		require.Equal(t, what, mismatch.What)
 		require.Equal(t, []string{"here", "waits"}, f.now(Notes.At(p, "ada")))
 	}
+
 	p.config = ada
 	p.config.Sync = other.urls[0]
 	p.restart()

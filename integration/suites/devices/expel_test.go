@@ -30,21 +30,29 @@ func TestOnlyCodeInSilosRevokes(t *testing.T) {
 			if !errors.Is(grains.Revoke(ctx, grains.HookOf(ctx), "nobody"), grains.ErrDenied) {
 				byHook.Store(true)
 			}
+
 			if expelled.Load() {
 				return errors.New("expelled")
 			}
+
 			return nil
 		}
+
 		action := dataflow.TriggerEach("expel", Clicks, grains.Revoke)
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: append(Grains(), action.Kind()), AuthorizeRead: mayRead})
-		ctx, s, alice, bob := t.Context(), c.Silo(2), c.Device("alice"), c.Device("bob")
+		ctx := t.Context()
+		s := c.Silo(2)
+		alice := c.Device("alice")
+		bob := c.Device("bob")
 		require.NoError(t, errors.Join(alice.Hold(ctx, Notes.At(alice, "us")), bob.Hold(ctx, Notes.At(bob, "us"))))
+
 		read := func(d *graintest.Device) error {
 			time.Sleep(10 * time.Second)
 			_, err := Notes.At(d, "us").Len(ctx)
 			return err
 		}
 		require.NoError(t, read(bob))
+
 		expelled.Store(true)
 
 		require.ErrorIs(t, grains.Revoke(ctx, c, "bob"), grains.ErrDenied)
@@ -74,21 +82,26 @@ func TestTheFirstSessionOfASiloIsCheckedAgainstAnEarlierRevocation(t *testing.T)
 					}
 					return err
 				}
+
 				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), Lag: time.Second, AuthorizeRead: mayRead})
-				ctx, s := t.Context(), c.Silo(2)
+				ctx := t.Context()
+				s := c.Silo(2)
 				require.NoError(t, Notes.At(s, "members").Add(variable.WithLevel(ctx, variable.All), "bob"))
 				if way == "Revoke while the silo is down" {
 					c.Kill(0)
 				}
+
 				require.NoError(t, Notes.At(s, "members").Remove(ctx, "bob"))
 				if way == "Recheck" {
 					require.NoError(t, s.Recheck(ctx, Notes.At(s, "us").ID()))
 				} else {
 					require.NoError(t, s.Revoke(ctx, "bob"))
 				}
+
 				if way == "Revoke while the silo is down" {
 					c.Restart(0)
 				}
+
 				bob := c.Device("bob")
 				require.ErrorIs(t, bob.Hold(ctx, Notes.At(bob, "us")), grains.ErrDenied)
 			})
@@ -107,6 +120,7 @@ func TestAGrantSeesARoleThatIsStillSpreading(t *testing.T) {
 		alice := c.DeviceWith("alice", edge.Config{Grains: Shared(), Friends: friends.Enable(friends.Config{})}) // at silo 0
 		bob := c.member("bob")
 		require.NoError(t, alice.Hold(c.ctx, Notes.At(alice, "us")))
+
 		time.Sleep(30 * time.Second) // the hooks of a new session may ask all replicas anyway
 
 		require.NoError(t, Notes.At(c.Silo(2), "editors").Add(c.ctx, "alice"))
@@ -128,7 +142,8 @@ func TestDeletePrefix(t *testing.T) {
 			return Memos.DeletePrefix(ctx, c, prefix)
 		})
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: append(Grains(), action.Kind()), Lag: time.Second, IdleAfter: time.Second})
-		ctx, s := t.Context(), c.Silo(0)
+		ctx := t.Context()
+		s := c.Silo(0)
 		keys := []string{"a", "a/", "ab/1", "b/1"}
 		for i := range 12 { // each has one replica
 			keys = append(keys, fmt.Sprint("a/", i))

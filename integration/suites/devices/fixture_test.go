@@ -54,6 +54,7 @@ func start(t *testing.T, n int, config silo.Config, edges ...silo.EdgeConfig) *f
 		t.Cleanup(server.Close)
 		f.urls = append(f.urls, "ws"+strings.TrimPrefix(server.URL, "http"))
 	}
+
 	return f
 }
 
@@ -62,15 +63,18 @@ func startSilos(t *testing.T, n int, config silo.Config) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	t.Cleanup(cancel)
 	config.Logger = quiet
+
 	if config.Grains == nil {
 		config.Grains = Grains()
 	}
+
 	c, err := rig.Start(ctx, n, config)
 	require.NoError(t, err)
 	f := &fixture{t: t, ctx: ctx, network: c.Network, silos: c.Silos}
 	for _, s := range f.silos {
 		t.Cleanup(func() { _ = s.Stop(t.Context()) }) // that has ended: nobody waits for grains to move
 	}
+
 	return f
 }
 
@@ -86,12 +90,14 @@ func (r *radio) dial(ctx context.Context, url string) (session.Conn, error) {
 	c, err := session.Dial(ctx, url)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if err == nil && r.off.Load() {
 		return nil, errors.Join(errors.New("no signal"), c.Close())
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	r.conn = c
 	return heard{c, r}, nil
 }
@@ -99,7 +105,9 @@ func (r *radio) dial(ctx context.Context, url string) (session.Conn, error) {
 func (r *radio) cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.off.Store(true); r.conn != nil {
+
+	r.off.Store(true)
+	if r.conn != nil {
 		_ = r.conn.Close()
 	}
 }
@@ -117,6 +125,7 @@ func (h heard) Read(ctx context.Context) ([]byte, error) {
 		h.by.lost.Add(1)
 		return nil, errors.New("no signal")
 	}
+
 	return b, err
 }
 
@@ -135,9 +144,11 @@ func (f *fixture) phone(user string, change ...func(*edge.Config, *radio)) *phon
 		Grains: Shared(), Dir: f.t.TempDir(), Sync: f.urls[0], Dial: p.dial,
 		Token: func(context.Context) (string, error) { return user, nil },
 	}
+
 	for _, c := range change {
 		c(&p.config, p.radio)
 	}
+
 	p.open()
 	return p
 }
@@ -177,6 +188,7 @@ func (p *phone) until(that func(edge.Status) bool) {
 			return
 		}
 	}
+
 	p.f.t.Fatalf("the status stays %+v", p.Status())
 }
 

@@ -27,6 +27,7 @@ func withFriends(c *edge.Config, _ *radio) { c.Friends = friends.Enable(friends.
 
 func TestFriendsOverTheNetwork(t *testing.T) {
 	t.Parallel()
+
 	var authors sync.Map
 	f := start(t, 3, silo.Config{
 		Friends: &silo.Friends{}, Secret: "a secret of some length",
@@ -44,22 +45,29 @@ func TestFriendsOverTheNetwork(t *testing.T) {
 			return nil
 		},
 	})
+
 	ctx := f.ctx
 	bob := f.phone("bob", withFriends, func(c *edge.Config, _ *radio) { c.Listen, c.Sync = "127.0.0.1:0", f.urls[1] })
 	toBob := func(c *edge.Config, _ *radio) { c.Peers = []string{bob.Addr()} }
-	alice, laptop, carol := f.phone("alice", withFriends, toBob), f.phone("bob", withFriends, toBob), f.phone("carol", withFriends, toBob)
+	alice := f.phone("alice", withFriends, toBob)
+	laptop := f.phone("bob", withFriends, toBob)
+	carol := f.phone("carol", withFriends, toBob)
+
 	for _, p := range []*phone{alice, bob, laptop} {
 		require.NoError(t, p.Share(ctx, Notes.At(p, "us"), Clicks.At(p, "us")))
 	}
+
 	require.ErrorIs(t, carol.Share(ctx, Notes.At(carol, "us")), grains.ErrDenied)
 	bob.until(func(s edge.Status) bool { return s.Peers == 3 })
 	require.Equal(t, []string{"alice", "carol"}, bob.Friends())
+
 	for _, p := range []*phone{alice, bob, laptop, carol} {
 		p.leave()
 	}
 
 	alice.restart()
-	require.NoError(t, errors.Join(Notes.At(alice, "us").Add(ctx, "wine", "ants"), Notes.At(alice, "diary").Add(ctx, "secret"), Clicks.At(alice, "us").Add(ctx, 5)))
+	require.NoError(t, errors.Join(Notes.At(alice, "us").Add(ctx, "wine", "ants"),
+		Notes.At(alice, "diary").Add(ctx, "secret"), Clicks.At(alice, "us").Add(ctx, 5)))
 	f.shows(Notes.At(laptop, "us"), "wine", "ants")
 	require.NoError(t, Notes.At(laptop, "us").Change(ctx, []string{"bread"}, []string{"ants"}))
 	f.shows(Notes.At(alice, "us"), "wine", "bread")
@@ -70,14 +78,17 @@ func TestFriendsOverTheNetwork(t *testing.T) {
 	f.shows(Notes.At(f.silos[2], "us"), "wine", "bread")
 	author, _ := authors.Load("wine")
 	require.Equal(t, "alice", author)
+
 	alice.until(func(s edge.Status) bool { return s.Pending == 1 }) // she believes what the silo has signed
 	require.Empty(t, f.now(Notes.At(f.silos[1], "diary")))
 	alice.back()
 	laptop.back()
+
 	for _, at := range []variable.Place{alice, bob, laptop, f.silos[0]} {
 		f.counts(Clicks.At(at, "us"), 5)
 		f.shows(Notes.At(at, "us"), "wine", "bread")
 	}
+
 	require.Empty(t, slices.Concat(alice.Refused(), laptop.Refused()))
 }
 
@@ -92,11 +103,14 @@ type club struct {
 func inClub(t *testing.T, config graintest.Config, test func(*testing.T, *club)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		if config.Silos, config.Grains = 3, Grains(); config.Friends == nil {
+		config.Silos, config.Grains = 3, Grains()
+		if config.Friends == nil {
 			config.Friends = &silo.Friends{}
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
+
 		c := &club{Cluster: graintest.StartWith(t, config), t: t, ctx: ctx}
 		c.alice, c.bob, c.carol = c.member("alice"), c.member("bob"), c.member("carol")
 		test(t, c)
@@ -109,6 +123,7 @@ func (c *club) member(name string) *graintest.Device {
 	require.NoError(c.t, d.Hold(c.ctx, Shouts.At(d, "us")))
 	time.Sleep(time.Second)
 	d.Disconnect()
+
 	return d
 }
 
@@ -147,10 +162,12 @@ func TestAFriendsChangeShowsOnceWhicheverWayItComes(t *testing.T) {
 		c.visit(c.bob)
 		c.visit(c.carol)
 		c.meet(c.alice, c.carol) // one has only the change, and the other only the state that contains it
+
 		for _, at := range []variable.Place{c.alice, c.bob, c.carol, c} {
 			c.has(at, "news")
 			require.EqualValues(t, 1, must(Clicks.At(at, "us").Value(c.ctx)))
 		}
+
 		require.Empty(t, c.alice.Pending())
 	})
 }
@@ -161,6 +178,7 @@ func TestACarrierGetsNoChangeRefused(t *testing.T) {
 		if call.Variable.Kind() != Notes.Name {
 			return nil
 		}
+
 		added, _, err := variable.Elements[string](ctx)
 		switch note := strings.Join(added, ""); {
 		case note == "rude":
@@ -170,16 +188,20 @@ func TestACarrierGetsNoChangeRefused(t *testing.T) {
 		case note == "bomb":
 			panic(note)
 		}
+
 		return err
 	}
+
 	inClub(t, graintest.Config{Authorize: authorize}, func(t *testing.T, c *club) {
 		cluster = c.Silo(0)
 		dave := c.member("dave")
 		require.NoError(t, Clicks.At(c.alice, "alice").Add(c.ctx, 1))
+
 		for d, note := range map[*graintest.Device]string{c.alice: "paid", c.carol: "rude", dave: "bomb"} {
 			c.note(d, note)
 			c.meet(d, c.bob)
 		}
+
 		c.note(c.bob, "mine")
 		c.has(c.bob, "paid", "rude", "bomb", "mine")
 		c.bob.Connect()
@@ -187,6 +209,7 @@ func TestACarrierGetsNoChangeRefused(t *testing.T) {
 		c.has(c, "mine")
 		c.has(c.bob, "paid", "mine")
 		require.Contains(t, c.bob.Status().Waits, `a change of "alice" waits`)
+
 		c.visit(c.bob)
 		c.has(c.bob, "mine")
 		require.Empty(t, c.bob.Refused())
@@ -208,6 +231,7 @@ func TestFriendsShareARangeAndGroups(t *testing.T) {
 		}
 		return s.Principal != "carol", nil
 	}
+
 	inClub(t, graintest.Config{Friends: &silo.Friends{Grant: grant}}, func(t *testing.T, c *club) {
 		board := func(d *graintest.Device) edge.Range[string] { return edge.Prefix(d.Node, Title, "board/") }
 		for _, d := range []*graintest.Device{c.alice, c.bob} {
@@ -216,6 +240,7 @@ func TestFriendsShareARangeAndGroups(t *testing.T) {
 			require.ErrorIs(t, d.Share(c.ctx, edge.Prefix(d.Node, Title, "other/")), grains.ErrDenied)
 			d.Disconnect()
 		}
+
 		require.NoError(t, c.alice.Group(c.ctx, func(ctx context.Context) error {
 			return errors.Join(Title.At(c.alice, "board/1").Set(ctx, "card"), Notes.At(c.alice, "us").Add(ctx, "1"))
 		}))
@@ -225,6 +250,7 @@ func TestFriendsShareARangeAndGroups(t *testing.T) {
 		c.meet(c.alice, c.bob)
 		c.has(c.bob, "1")
 		require.Equal(t, []string{"board/1"}, must(board(c.bob).Keys(c.ctx)))
+
 		c.visit(c.bob)
 		c.has(c, "1")
 
@@ -244,6 +270,7 @@ func TestAnAppliedGroupComesWholeFromFriends(t *testing.T) {
 			require.NoError(t, d.Hold(c.ctx, Title.At(d, "unshared")))
 			d.Disconnect()
 		}
+
 		require.NoError(t, c.alice.Group(c.ctx, func(ctx context.Context) error {
 			return errors.Join(Title.At(c.alice, "unshared").Set(ctx, "card"), Notes.At(c.alice, "us").Add(ctx, "1"))
 		}))
@@ -252,9 +279,11 @@ func TestAnAppliedGroupComesWholeFromFriends(t *testing.T) {
 		c.has(c.carol, "1") // that is all that she holds of the group
 
 		defer must(c.alice.Pipe(c.bob.Node))()
+
 		time.Sleep(2 * time.Second)
 		c.has(c.bob)
 		require.Contains(t, c.bob.Status().Waits, "share all variables of those groups")
+
 		c.visit(c.bob)
 		c.has(c.bob, "1")
 		require.Empty(t, c.bob.Status().Waits)
@@ -267,6 +296,7 @@ func TestARevocationReachesFriendsThroughFriends(t *testing.T) {
 		c.note(c.carol, "stolen")
 		c.meet(c.carol, dave)
 		defer must(c.carol.Pipe(c.bob.Node))()
+
 		c.alice.Connect()
 		time.Sleep(time.Second)
 		c.has(c.bob, "stolen")
@@ -279,6 +309,7 @@ func TestARevocationReachesFriendsThroughFriends(t *testing.T) {
 		c.has(c.bob)
 		_, err := c.bob.Pipe(c.carol.Node)
 		require.ErrorContains(t, err, "revoked")
+
 		c.visit(dave)
 		c.has(c)
 	})
@@ -292,6 +323,7 @@ func TestRecheckEndsTheGrantsOfAVariable(t *testing.T) {
 		}
 		return nil
 	}
+
 	inClub(t, graintest.Config{AuthorizeRead: reads}, func(t *testing.T, c *club) {
 		c.alice.Connect()
 		time.Sleep(time.Second)
@@ -313,9 +345,11 @@ func TestGrantsExpire(t *testing.T) {
 		c.bob.Connect()
 		defer must(c.alice.Pipe(c.bob.Node))()
 		defer must(c.alice.Pipe(c.carol.Node))()
+
 		time.Sleep(21 * time.Second)
 		require.Equal(t, []string{"bob"}, c.alice.Friends(), "those who are online renew theirs")
 		require.ErrorIs(t, c.carol.Share(c.ctx, Notes.At(c.carol, "us")), edge.ErrOffline)
+
 		c.alice.Disconnect()
 		c.bob.Unshare(Notes.At(c.bob, "us"))
 		c.note(c.alice, "unshared")
@@ -351,7 +385,8 @@ func TestWhatCannotBeSharedWithFriends(t *testing.T) {
 func TestASiloWithoutFriendsServesTheirDevices(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 1, Grains())
+		ctx := t.Context()
+		c := graintest.Start(t, 1, Grains())
 		d := c.DeviceWith("alice", edge.Config{Friends: friends.Enable(friends.Config{})})
 		require.ErrorContains(t, d.Share(ctx, Notes.At(d, "us")), "Set silo.Config.Friends")
 		require.NoError(t, errors.Join(Notes.At(d, "us").Add(ctx, "wine"), d.Flush(ctx)))
@@ -362,8 +397,10 @@ func TestASiloWithoutFriendsServesTheirDevices(t *testing.T) {
 func TestABusyCounterShowsEachIncrementOfAFriendOnce(t *testing.T) {
 	inClub(t, graintest.Config{Lag: 20 * time.Millisecond}, func(t *testing.T, c *club) {
 		defer must(c.alice.Pipe(c.bob.Node))()
+
 		c.alice.Connect()
 		c.bob.Connect()
+
 		for n := range 100 {
 			require.NoError(t, Clicks.At(c.alice, "us").Add(c.ctx, 1))
 			time.Sleep(15 * time.Millisecond)
@@ -389,8 +426,10 @@ func TestSilosReportTheirWorkForFriends(t *testing.T) {
 		case "slow":
 			<-ctx.Done()
 		}
+
 		return true, ctx.Err()
 	}
+
 	inClub(t, graintest.Config{Friends: &silo.Friends{Grant: grant}}, func(t *testing.T, c *club) {
 		c.note(c.alice, "wine")
 		c.meet(c.alice, c.bob)
@@ -398,8 +437,10 @@ func TestSilosReportTheirWorkForFriends(t *testing.T) {
 		c.bob.Connect()
 		require.ErrorIs(t, c.bob.Share(c.ctx, Notes.At(c.bob, "closed")), grains.ErrDenied)
 		require.NotContains(t, c.page("/metrics"), `name="friends"`)
+
 		ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
 		defer cancel()
+
 		require.Error(t, c.bob.Share(ctx, Notes.At(c.bob, "slow")))
 		for _, line := range []string{
 			`friend_changes_total{result="ok"} 1`, `friend_grants_total{result="refused"} 1`, `friend_states_total{result="ok"} [1-9]`,
@@ -419,9 +460,11 @@ func TestALateAdditionDoesNotOutliveItsRemoval(t *testing.T) {
 		if c.Variable.Kind() != Notes.Name {
 			return nil
 		}
+
 		_, _, err := variable.Elements[string](ctx)
 		return err
 	}
+
 	inClub(t, graintest.Config{Authorize: authorize}, func(t *testing.T, c *club) {
 		require.NoError(t, Notes.At(c.alice, "us").Add(c.ctx, "ants", "wine"))
 		c.meet(c.alice, c.bob)

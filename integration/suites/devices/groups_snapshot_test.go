@@ -31,6 +31,7 @@ func (f *fixture) piped(principal string, at int) (*edge.Node, *atomic.Int32) {
 		},
 	}))
 	f.t.Cleanup(func() { require.NoError(f.t, n.Close()) })
+
 	return n, sessions
 }
 
@@ -52,14 +53,18 @@ func catchUpWithGroups(t *testing.T, snapshot bool) {
 		}
 		return nil
 	}})
-	ctx, cards := f.ctx, 0
+
+	ctx := f.ctx
+	cards := 0
 	maker, _ := f.piped("ada", 0)
 	d, sessions := f.piped("bob", 2)
 	board := edge.Prefix(d, Lonely, "card/")
 	require.NoError(t, d.Hold(ctx, board, Clicks.At(d, "cards"), Shouts.At(d, "still")))
+
 	for _, key := range shelves {
 		require.NoError(t, d.Hold(ctx, Lonely.At(d, key)))
 	}
+
 	addCard := func() {
 		cards++
 		card := fmt.Sprint("card/", cards)
@@ -71,6 +76,7 @@ func catchUpWithGroups(t *testing.T, snapshot bool) {
 			return err
 		}))
 	}
+
 	watch := func(span time.Duration) (shown int) {
 		for range span / (10 * time.Millisecond) {
 			time.Sleep(10 * time.Millisecond)
@@ -79,19 +85,24 @@ func catchUpWithGroups(t *testing.T, snapshot bool) {
 			for _, key := range shelves {
 				require.Equal(t, shown, must(Lonely.At(d, key).Len(ctx)), "shelf %s", key)
 			}
+
 			require.Len(t, must(board.Keys(ctx)), shown)
 		}
+
 		return shown
 	}
+
 	links := func(change func(a, b string)) {
 		change(address(0), address(2))
 		change(address(1), address(2))
 	}
+
 	away := 10 * time.Second
 	if snapshot {
 		away = 0 // it keeps its lease, and so its sessions
 		addCard()
 	}
+
 	require.Equal(t, cards, watch(3*time.Second))
 	f.network.Messages.Delay(address(1), address(2), 30*time.Millisecond)
 
@@ -103,13 +114,16 @@ func catchUpWithGroups(t *testing.T, snapshot bool) {
 	if snapshot {
 		fillLog(ctx, t, f.silos[0])
 	}
+
 	watch(away + time.Second/2)
 	fetched := fetches.Load()
 	links(f.network.Heal)
+
 	for range 10 {
 		addCard()
 		watch(time.Second / 2)
 	}
+
 	require.Equal(t, cards, watch(20*time.Second))
 	require.Empty(t, d.Status().Waits)
 	if snapshot {

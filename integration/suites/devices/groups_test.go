@@ -64,7 +64,8 @@ func TestAGroupIsAppliedOrRefusedAsOne(t *testing.T) {
 		return nil
 	}
 	onSilos(t, graintest.Config{Silos: 3, Ledgers: 2, Authorize: authorize}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
-		d, lists := c.Device("ada"), []string{"todo", "doing", "done"}
+		d := c.Device("ada")
+		lists := []string{"todo", "doing", "done"}
 		require.NoError(t, d.Hold(ctx, Notes.At(d, "todo"), Notes.At(d, "doing"), Notes.At(d, "done")))
 		d.Disconnect()
 		require.NoError(t, Notes.At(d, "todo").Add(ctx, "a", "b"))
@@ -119,6 +120,7 @@ func TestAGroupKeepsItsPlaceAmongChangesThatWait(t *testing.T) {
 		}
 		return nil
 	}
+
 	onSilos(t, graintest.Config{Silos: 2, Authorize: authorize}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		d := c.Device("ada")
 		add := func(ctx context.Context, key string) error { return Notes.At(d, key).Add(ctx, key) }
@@ -126,10 +128,12 @@ func TestAGroupKeepsItsPlaceAmongChangesThatWait(t *testing.T) {
 		require.NoError(t, errors.Join(add(ctx, "a"), add(ctx, "b")))
 		require.NoError(t, d.Group(ctx, func(ctx context.Context) error { return errors.Join(add(ctx, "c"), add(ctx, "d")) }))
 		require.NoError(t, add(ctx, "e"))
+
 		for _, step := range [][2]string{{"a", "|b|||"}, {"d", "a|b|||"}, {"e", "a|b|c|d|"}, {"", "a|b|c|d|e"}} {
 			down.Store(step[0])
 			time.Sleep(3 * time.Second)
 			require.Equal(t, step[1], notesOf(ctx, c, "a", "b", "c", "d", "e"))
+
 			for _, p := range d.Pending() {
 				require.Contains(t, p.Waits, "the directory is down")
 			}
@@ -144,6 +148,7 @@ func TestRulesSeeTheEarlierChangesOfAGroup(t *testing.T) {
 		name, _, err := Title.At(r, board).Value(ctx)
 		return name == r.Principal, err
 	}
+
 	polite := func(_ context.Context, _ allow.Request[string], note string) (bool, error) {
 		return note != "rude", nil
 	}
@@ -151,6 +156,7 @@ func TestRulesSeeTheEarlierChangesOfAGroup(t *testing.T) {
 		allow.Write(Title, allow.SignedIn), allow.Admin(allow.ByPort),
 		allow.Read(Notes, owner), allow.Prefix(Notes, owner), allow.Add(Notes, owner, polite), allow.Remove(Notes, owner),
 	}
+
 	onSilos(t, graintest.Config{Silos: 4, Rules: book}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		d := c.Device("ada")
 		found := func(board, key, last string) {
@@ -161,6 +167,7 @@ func TestRulesSeeTheEarlierChangesOfAGroup(t *testing.T) {
 			require.NoError(t, errors.Join(notes.Remove(ctx, "old"), notes.Add(ctx, "after")))
 			require.Equal(t, "after "+last, notesOf(ctx, d, key))
 		}
+
 		require.NoError(t, d.Create(ctx, Notes.At(d, "online")))
 		require.NoError(t, d.CatchUp(ctx), "the silo has refused to send it")
 		found("online", "online", "first")
@@ -173,6 +180,7 @@ func TestRulesSeeTheEarlierChangesOfAGroup(t *testing.T) {
 		deliver(ctx, t, d)
 		require.Equal(t, "after first|after first|", notesOf(ctx, c, "online", "board/1", "bad"))
 		require.Len(t, d.Refused(), 6)
+
 		_, err := Notes.At(d, "bad").All(ctx)
 		require.ErrorIs(t, err, grains.ErrDenied)
 
@@ -185,23 +193,33 @@ func TestRulesSeeTheEarlierChangesOfAGroup(t *testing.T) {
 
 func TestAGroupThatFailsChangesNothing(t *testing.T) {
 	onSilos(t, graintest.Config{Silos: 1}, func(t *testing.T, outside context.Context, c *graintest.Cluster) {
-		d, own := c.Device("ada"), errors.New("the user has cancelled")
-		notes, online := Notes.At(d, "ada"), must(d.Online(outside))
+		d := c.Device("ada")
+		own := errors.New("the user has cancelled")
+		notes := Notes.At(d, "ada")
+		online := must(d.Online(outside))
 		nothing := func(context.Context) error { return nil }
+
 		clicks := func(ctx context.Context, n int) (err error) {
 			for range n {
 				err = Clicks.At(d, "ada").Add(ctx, 1)
 			}
 			return err
 		}
+
 		var inside context.Context
 		for i, failure := range []struct {
 			is error
 			do func() error
 		}{
 			{own, func() error { return own }},
-			{own, func() error { _ = d.Group(inside, func(context.Context) error { return own }); return nil }},
-			{grains.ErrTooLarge, func() error { _ = clicks(inside, 256); return nil }},
+			{own, func() error {
+				_ = d.Group(inside, func(context.Context) error { return own })
+				return nil
+			}},
+			{grains.ErrTooLarge, func() error {
+				_ = clicks(inside, 256)
+				return nil
+			}},
 			{grains.ErrTooLarge, func() error { return notes.Add(inside, strings.Repeat("x", 256<<10)) }},
 			{txn.ErrUnsupported, func() error { return Stock.On(d).Take(inside, 1) }},
 			{txn.ErrUnsupported, func() error { return notes.Add(variable.WithLevel(inside, variable.All), "sure") }},
@@ -215,6 +233,7 @@ func TestAGroupThatFailsChangesNothing(t *testing.T) {
 			})
 			require.ErrorIs(t, err, failure.is, i)
 		}
+
 		require.ErrorIs(t, notes.Add(inside, "late"), grains.ErrNotExecuted)
 		require.ErrorIs(t, txn.Atomic(outside, online, func(ctx context.Context) error { return d.Group(ctx, nothing) }), txn.ErrUnsupported)
 
@@ -222,6 +241,7 @@ func TestAGroupThatFailsChangesNothing(t *testing.T) {
 		for range 3 { // more than a hand-in takes
 			require.NoError(t, d.Group(outside, func(ctx context.Context) error { return clicks(ctx, 256) }))
 		}
+
 		deliver(outside, t, d)
 		require.Empty(t, notesOf(outside, c, "ada"))
 		requireClicks(t, c, "ada", 3*256)
@@ -230,12 +250,14 @@ func TestAGroupThatFailsChangesNothing(t *testing.T) {
 
 func TestAGroupOverTheQuotaWaits(t *testing.T) {
 	withQuota(t, 1, silo.Quota{Stored: 500}, func(t *testing.T, c *graintest.Cluster, q *silo.Quota) { // one receipt fits
-		d, ctx := c.Device("bob"), t.Context()
+		d := c.Device("bob")
+		ctx := t.Context()
 		require.NoError(t, d.Group(ctx, func(ctx context.Context) error {
 			return errors.Join(Clicks.At(d, "a").Add(ctx, 1), Clicks.At(d, "b").Add(ctx, 1))
 		}))
 		requireClicks(t, c, "a", 0)
 		require.Contains(t, d.Status().Waits, "quota (Stored)")
+
 		q.Stored = 0
 		d.Restart()
 		deliver(ctx, t, d)
@@ -252,6 +274,7 @@ func TestAGroupEndsWithOneOfItsVariables(t *testing.T) {
 		}))
 		requireClicks(t, c, "a", 0)
 		require.Contains(t, d.Status().Waits, "does not have variable cards")
+
 		d.Upgrade(Shared())
 		deliver(ctx, t, d)
 		requireClicks(t, c, "a", 0)
@@ -262,22 +285,30 @@ func TestAGroupEndsWithOneOfItsVariables(t *testing.T) {
 
 func TestAPeerShowsAndHandsInAGroupWithANewKey(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 2, silo.Config{})
 	laptop := f.phone("ada", func(c *edge.Config, _ *radio) { c.Listen = "127.0.0.1:0" })
-	tablet := f.phone("ada", func(c *edge.Config, _ *radio) { c.Peers, c.Sync = []string{laptop.Addr()}, f.urls[1] })
+	tablet := f.phone("ada", func(c *edge.Config, _ *radio) {
+		c.Peers = []string{laptop.Addr()}
+		c.Sync = f.urls[1]
+	})
+
 	for _, p := range []*phone{laptop, tablet} {
 		require.NoError(t, p.Hold(f.ctx, edge.Prefix(p.Node, Notes, "b/")))
 		p.until(func(s edge.Status) bool { return s.Peers == 1 })
 		p.leave()
 	}
+
 	awaitKeys := func(p *phone, want ...string) {
 		for keys, err := range edge.Prefix(p.Node, Notes, "b/").Watch(f.ctx) {
 			require.NoError(t, err)
-			if require.NotEqual(t, []string{"b/done", "b/todo"}, keys); slices.Equal(keys, want) {
+			require.NotEqual(t, []string{"b/done", "b/todo"}, keys)
+			if slices.Equal(keys, want) {
 				return
 			}
 		}
 	}
+
 	require.NoError(t, errors.Join(Notes.At(laptop, "b/todo").Add(f.ctx, "a"), move(f.ctx, laptop.Node, "a", "b/todo", "b/done")))
 	awaitKeys(tablet, "b/done")
 	tablet.back()

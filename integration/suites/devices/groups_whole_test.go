@@ -35,27 +35,34 @@ func shelve(ctx context.Context, d *graintest.Device, card string) error {
 // shelved returns how many of those groups a device shows, and fails if one is not whole.
 func shelved(ctx context.Context, t *testing.T, d *graintest.Device) int {
 	t.Helper()
+
 	synctest.Wait()
 	cards := len(must(edge.Prefix(d.Node, Lonely, "card/").Keys(ctx)))
 	for _, key := range shelves {
 		require.Equal(t, cards, must(Lonely.At(d, key).Len(ctx)), "shelf %s", key)
 	}
+
 	require.GreaterOrEqual(t, int(must(Seats.At(d, "cards").Value(ctx)).Value()), cards, "a group shows before what its maker had seen")
 	return cards
 }
 
 func TestOtherDevicesShowAnAppliedGroupWhole(t *testing.T) {
 	onSilos(t, graintest.Config{Silos: 3}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
-		steady, flaky, maker := c.Device("bob"), c.Device("carol"), c.Device("ada")
+		steady := c.Device("bob")
+		flaky := c.Device("carol")
+		maker := c.Device("ada")
+
 		for _, d := range []*graintest.Device{steady, flaky} {
 			require.NoError(t, d.Hold(ctx, edge.Prefix(d.Node, Lonely, "card/"), Seats.At(d, "cards")))
 			for _, key := range shelves {
 				require.NoError(t, d.Hold(ctx, Lonely.At(d, key)))
 			}
 		}
+
 		for from := range 3 {
 			c.Delay(from, (from+1)%3, time.Duration(from+1)*10*time.Millisecond)
 		}
+
 		const cards = 12
 		for card := range cards {
 			require.NoError(t, shelve(ctx, maker, fmt.Sprint(card)))
@@ -63,6 +70,7 @@ func TestOtherDevicesShowAnAppliedGroupWhole(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 				shelved(ctx, t, steady)
 				shelved(ctx, t, flaky)
+
 				if moment == card { // each time a little later
 					flaky.Disconnect()
 					require.NoError(t, Clicks.At(flaky, "carol").Add(ctx, 1)) // makes all before it durable
@@ -72,6 +80,7 @@ func TestOtherDevicesShowAnAppliedGroupWhole(t *testing.T) {
 				}
 			}
 		}
+
 		deliver(ctx, t, maker)
 		require.Equal(t, []int{cards, cards}, []int{shelved(ctx, t, steady), shelved(ctx, t, flaky)})
 
@@ -148,6 +157,7 @@ func TestOnlyWhatGroupsChangeWaitsForAMajority(t *testing.T) {
 // The restored ledger begins with a snapshot, at an earlier cut than that of one device.
 func TestGroupsArriveAfterARestore(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t)
 	s.run("data", 1)
 	ctx, maker, away := s.ctx, s.device(), s.device()
@@ -155,6 +165,7 @@ func TestGroupsArriveAfterARestore(t *testing.T) {
 		maker.note(note)
 		require.NoError(t, errors.Join(move(ctx, maker.Node, note, "ada", "done"), maker.Flush(ctx)))
 	}
+
 	finish("a")
 	require.NoError(t, errors.Join(away.Hold(ctx, Notes.At(away, "done")), away.Close()))
 	finish("b")
@@ -162,6 +173,7 @@ func TestGroupsArriveAfterARestore(t *testing.T) {
 	operator := must(cluster.Operate(ctx, cluster.Config{Silos: address(0), Listen: "operator:1", Network: s.network.Messages, Logger: quiet}, ""))
 	must(operator.Backup(ctx, dir, cluster.BackupOptions{}))
 	require.NoError(t, operator.Close())
+
 	finish("c")
 	require.NoError(t, maker.Close())
 	s.stop()
@@ -171,6 +183,7 @@ func TestGroupsArriveAfterARestore(t *testing.T) {
 	away.requireEarlier()
 	require.NoError(t, errors.Join(away.HandBack(ctx), away.CatchUp(ctx)))
 	require.Equal(t, "|a b", notesOf(ctx, away, "ada", "done"))
+
 	maker.requireEarlier()
 	require.NoError(t, errors.Join(maker.HandBack(ctx), maker.Flush(ctx), maker.CatchUp(ctx)))
 	finish("d")

@@ -34,18 +34,22 @@ func TestADeviceRemovesWhatTheSilosHaveLost(t *testing.T) {
 				})
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 				defer cancel()
+
 				var everyOther []string
 				for i := range 50 {
-					if require.NoError(t, items.On(c).Add(ctx, fmt.Sprint(i))); i%2 == 0 {
+					require.NoError(t, items.On(c).Add(ctx, fmt.Sprint(i)))
+					if i%2 == 0 {
 						everyOther = append(everyOther, fmt.Sprint(i))
 					}
 				}
+
 				replica := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Stats().Variables > 0 })
 				alice := c.Device("alice") // its silo gets a copy
 				hers := items.On(alice)
 				require.NoError(t, hers.Add(ctx, "milk", "tea"))
 				require.NoError(t, alice.Flush(ctx))
 				require.NoError(t, alice.Hold(ctx, hers))
+
 				time.Sleep(2 * time.Second)
 				alice.Disconnect()
 				require.NoError(t, hers.Remove(ctx, "milk"))
@@ -57,6 +61,7 @@ func TestADeviceRemovesWhatTheSilosHaveLost(t *testing.T) {
 				alice.Connect()
 				require.NoError(t, alice.Flush(ctx), alice.Status().Waits)
 				require.Empty(t, alice.Refused())
+
 				time.Sleep(time.Second)
 				require.Equal(t, []string{"tea"}, slices.Sorted(must(items.On(c).All(ctx))))
 
@@ -72,22 +77,28 @@ func TestADeviceRemovesWhatTheSilosHaveLost(t *testing.T) {
 // Each removal names one element, and costs the replica a comparison of all. Those that it has not checked must not count.
 func TestACostlyHandInIsTakenInParts(t *testing.T) {
 	onCommons(t, 1, func(t *testing.T, c *commons) {
-		ctx, items, text := t.Context(), c.items.On(c), wire.StringCodec[string]()
+		ctx := t.Context()
+		items := c.items.On(c)
+		text := wire.StringCodec[string]()
+
 		var all []string
 		for i := range 1000 {
 			all = append(all, fmt.Sprint(i))
 		}
+
 		require.NoError(t, items.Add(ctx, all...))
 		var op crdt.SetOp[string]
 		require.NoError(t, wire.Of(c).Read(ctx, items.ID(), func(o wire.Object) {
 			op = must(crdt.DecodeSet(o.State(), text)).Prepare(crdt.SetOp[string]{Remove: all})
 		}))
 		op.Remove = all[:1]
+
 		for silo := range 3 {
 			answer := c.handIn(silo, items.ID(), slices.Repeat([][]byte{crdt.AppendSetOp(nil, op, text)}, 200)...)
 			require.Zero(t, answer.Stop)
 			require.InDelta(t, 50, answer.Receipt.Count, 49)
 		}
+
 		require.Equal(t, len(all), must(items.Len(ctx)))
 	})
 }

@@ -43,10 +43,12 @@ var Shout = dataflow.ForEach("shout", Notes, func(ctx context.Context, t *datafl
 	if err != nil {
 		return err
 	}
+
 	var loud []string
 	for n := range notes {
 		loud = append(loud, strings.ToUpper(n))
 	}
+
 	return Shouts.At(t, user).Assign(ctx, slices.Values(loud))
 })
 

@@ -26,7 +26,8 @@ import (
 func TestOfflineAndBack(t *testing.T) {
 	t.Parallel()
 	f := start(t, 3, silo.Config{})
-	ctx, s := f.ctx, f.silos[1]
+	ctx := f.ctx
+	s := f.silos[1]
 	require.NoError(t, Notes.At(s, "ada").Add(ctx, "old", "stale"))
 	p := f.phone("ada")
 	require.NoError(t, p.Hold(ctx, Notes.At(p, "ada"), Clicks.At(p, "ada")))
@@ -85,6 +86,7 @@ func TestLostAnswersAndCopiedDirectories(t *testing.T) {
 // With more silos than replicas, a device's silo passes on what a replica tells it, also when that is replaced.
 func TestASiloThatIsNoReplica(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 5, silo.Config{})
 	ctx, p := f.ctx, f.phone("ada")
 	var keys []string
@@ -93,30 +95,37 @@ func TestASiloThatIsNoReplica(t *testing.T) {
 		require.NoError(t, Lonely.At(f.silos[i%5], keys[i]).Add(ctx, "first"))
 		require.NoError(t, p.Hold(ctx, Lonely.At(p, keys[i]), Notes.At(p, keys[i])))
 	}
+
 	large := make([]string, 30_000)
 	for i := range large {
 		large[i] = fmt.Sprintf("an element with the number %d", i)
 	}
+
 	for part := range slices.Chunk(large, 10_000) {
 		for _, key := range []string{"large", "larger", "largest"} {
 			require.NoError(t, Lonely.At(f.silos[1], key).Add(ctx, part...))
 		}
 	}
+
 	for _, key := range []string{"large", "larger", "largest"} {
 		require.Equal(t, len(large), must(Lonely.At(p, key).Len(ctx)))
 	}
+
 	for _, key := range keys {
 		require.NoError(t, Lonely.At(f.silos[3], key).Add(ctx, "second"))
 		require.NoError(t, Lonely.At(p, key).Remove(ctx, "first"))
 	}
+
 	for _, key := range keys {
 		f.shows(Lonely.At(p, key), "second")
 		f.shows(Lonely.At(f.silos[2], key), "second")
 	}
+
 	f.network.Kill(address(4))
 	for _, key := range keys {
 		require.Eventually(t, func() bool { return Notes.At(f.silos[1], key).Add(ctx, "after") == nil }, patience, tick)
 	}
+
 	for _, key := range keys {
 		f.shows(Notes.At(p, key), "after")
 	}
@@ -125,6 +134,7 @@ func TestASiloThatIsNoReplica(t *testing.T) {
 // Without a majority, changes wait on the device, which still hears of what others write.
 func TestWithoutAMajority(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 3, silo.Config{})
 	ctx, p := f.ctx, f.phone("ada")
 	require.NoError(t, p.Hold(ctx, Clicks.At(p, "ada"), Notes.At(p, "ada")))
@@ -132,6 +142,7 @@ func TestWithoutAMajority(t *testing.T) {
 	f.network.Cut(address(0), address(2))
 	require.NoError(t, Clicks.At(p, "ada").Add(ctx, 1))
 	require.NoError(t, Notes.At(f.silos[0], "ada").Add(ctx, "heard"))
+
 	f.shows(Notes.At(p, "ada"), "heard")
 	require.Eventually(t, func() bool { return p.Pending()[0].Waits != "" }, patience, tick)
 	f.network.Heal(address(0), address(1))
@@ -143,23 +154,27 @@ func TestWithoutAMajority(t *testing.T) {
 
 func TestAClockThatIsAheadDoesNotWinTheFuture(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	ctx := f.ctx
 	ahead := f.phone("ada", offline, func(c *edge.Config, _ *radio) { c.Now = func() time.Time { return time.Now().AddDate(30, 0, 0) } })
 	require.NoError(t, Title.At(ahead, "ada").Set(ctx, "z first"))
 	require.NoError(t, Title.At(ahead, "ada").Set(ctx, "a second"))
 	ahead.back()
+
 	require.NoError(t, Title.At(ahead, "ada").Read(ctx, func(r *crdt.Register[string]) {
 		title, _ := r.Get()
 		assert.Equal(t, "a second", title)
 		assert.WithinRange(t, time.Unix(0, r.Timestamp()), time.Now().Add(-patience), time.Now().Add(time.Second))
 	}))
+
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		require.NoError(t, Title.At(f.silos[0], "ada").Set(ctx, "a later one"))
 		title, _, err := Title.At(ahead, "ada").Value(ctx)
 		require.NoError(t, err)
 		require.Equal(t, "a later one", title)
 	}, patience, 100*time.Millisecond)
+
 	require.NoError(t, Title.At(ahead, "bob").Set(ctx, "with the silo's time"))
 	require.NoError(t, ahead.Flush(ctx))
 	require.NoError(t, Title.At(ahead, "bob").Read(ctx, func(r *crdt.Register[string]) {
@@ -170,11 +185,13 @@ func TestAClockThatIsAheadDoesNotWinTheFuture(t *testing.T) {
 // A watcher sees each change once, whatever name it has, and sees a refused one leave.
 func TestWatch(t *testing.T) {
 	t.Parallel()
+
 	var rules rules
 	f := start(t, 1, silo.Config{Authorize: rules.write})
 	ctx, p := f.ctx, f.phone("ada")
 	next, stop := iter.Pull2(Notes.At(p, "ada").Watch(ctx, nil))
 	defer stop()
+
 	sees := func(added, removed []string) {
 		t.Helper()
 		c, err, _ := next()
@@ -182,6 +199,7 @@ func TestWatch(t *testing.T) {
 		require.ElementsMatch(t, added, c.Added)
 		require.ElementsMatch(t, removed, c.Removed)
 	}
+
 	sees(nil, nil)
 	require.NoError(t, Notes.At(p, "ada").Add(ctx, "one"))
 	require.NoError(t, p.Flush(ctx))
@@ -191,6 +209,7 @@ func TestWatch(t *testing.T) {
 	p.leave()
 	rules.set(grains.ErrDenied)
 	require.NoError(t, Notes.At(p, "ada").Change(ctx, []string{"three"}, []string{"one"}))
+
 	sees([]string{"three"}, []string{"one"})
 	p.back()
 	sees([]string{"one"}, []string{"three"})
@@ -198,6 +217,7 @@ func TestWatch(t *testing.T) {
 
 	counted, stopCounting := iter.Pull2(Clicks.At(p, "ada").Watch(ctx, nil))
 	defer stopCounting()
+
 	for want := range int64(4) {
 		n, err, _ := counted()
 		require.NoError(t, err)
@@ -211,6 +231,7 @@ func TestWatch(t *testing.T) {
 		_, err, _ := next()
 		ended <- err
 	}()
+
 	require.NoError(t, p.Close())
 	require.ErrorIs(t, <-ended, edge.ErrClosed)
 }
@@ -218,7 +239,8 @@ func TestWatch(t *testing.T) {
 func TestViewsAndProcesses(t *testing.T) {
 	t.Parallel()
 	f := start(t, 3, silo.Config{})
-	ctx, s := f.ctx, f.silos[1]
+	ctx := f.ctx
+	s := f.silos[1]
 	require.NoError(t, Prices.On(s).Add(ctx, 5, 50))
 	require.NoError(t, Notes.At(s, "ada").Add(ctx, "tea"))
 	require.NoError(t, Notes.At(s, "bob").Add(ctx, "tea"))
@@ -253,20 +275,24 @@ func TestViewsAndProcesses(t *testing.T) {
 
 func TestGrainsAndBlocksRequireASession(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	ctx, p := f.ctx, f.phone("ada")
 	_, isCaller := any(p.Node).(grains.Caller)
 	require.False(t, isCaller, "a call on a node must not compile")
+
 	c, err := p.Online(ctx)
 	require.NoError(t, err)
 	require.NoError(t, GetClerk(c, "ada").Note(ctx, "called"))
 	require.NoError(t, Notes.At(c, "ada").Add(ctx, "pending"))
+
 	require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
 		if err := Notes.At(c, "ada").Remove(ctx, "pending"); err != nil {
 			return err
 		}
 		return GetClerk(c, "ada").Note(ctx, "in a block")
 	}))
+
 	f.shows(Notes.At(p, "ada"), "called", "in a block")
 	require.Equal(t, []string{"ada"}, keys(t, Notes.Keys(ctx, p)))
 
@@ -274,6 +300,7 @@ func TestGrainsAndBlocksRequireASession(t *testing.T) {
 	_, err = p.Online(ctx)
 	require.ErrorIs(t, err, edge.ErrOffline)
 	require.ErrorIs(t, GetClerk(c, "ada").Note(ctx, "lost"), edge.ErrOffline)
+
 	p.back()
 	require.NoError(t, GetClerk(c, "ada").Note(ctx, "again"))
 }
@@ -315,6 +342,7 @@ func TestChangesThatRequireTheSilos(t *testing.T) {
 
 func TestAReadWithALevelShowsTheDevicesWrites(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 3, silo.Config{})
 	ctx, p := f.ctx, f.phone("ada")
 	for i := range int64(20) {
@@ -326,6 +354,7 @@ func TestAReadWithALevelShowsTheDevicesWrites(t *testing.T) {
 
 func TestManyWritersAtOnce(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 3, silo.Config{})
 	ctx := f.ctx
 	phones := []*phone{f.phone("ada"), f.phone("bob", func(c *edge.Config, _ *radio) { c.Sync = f.urls[2] })}
@@ -338,13 +367,16 @@ func TestManyWritersAtOnce(t *testing.T) {
 				assert.NoError(t, Clicks.At(p, "all").Add(ctx, 1))
 				n := must(Clicks.At(p, "all").Value(ctx))
 				assert.True(t, n > last && n <= 800, "%d after %d", n, last)
-				if last = n; w < 2 && i%20 == 10 {
+
+				last = n
+				if w < 2 && i%20 == 10 {
 					p.cut()
 					p.off.Store(false)
 				}
 			}
 		})
 	}
+
 	writers.Wait()
 	for _, at := range []variable.Place{phones[0], phones[1], f.silos[1]} {
 		f.counts(Clicks.At(at, "all"), 800)
@@ -359,7 +391,8 @@ func TestPeers(t *testing.T) {
 	ctx := f.ctx
 	laptop := f.phone("ada", func(c *edge.Config, _ *radio) { c.Listen = "127.0.0.1:0" })
 	dials := func(c *edge.Config, _ *radio) { c.Peers = []string{laptop.Addr()} }
-	tablet, stranger := f.phone("ada", dials), f.phone("bob", dials)
+	tablet := f.phone("ada", dials)
+	stranger := f.phone("bob", dials)
 	require.NoError(t, Notes.At(f.silos[0], "ada").Add(ctx, "old"))
 	require.NoError(t, laptop.Hold(ctx, Notes.At(laptop, "ada"), Clicks.At(laptop, "ada")))
 	require.NoError(t, stranger.Hold(ctx, Notes.At(stranger, "ada")))
@@ -393,31 +426,40 @@ func TestPeers(t *testing.T) {
 // Four peers make trees while they are offline. The trees carry on when one of them has gone.
 func TestFourPeersWithoutASilo(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	var all []*phone
 	var addrs []string
 	for range 4 {
-		p := f.phone("ada", func(c *edge.Config, _ *radio) { c.Listen, c.Peers = "127.0.0.1:0", addrs })
+		p := f.phone("ada", func(c *edge.Config, _ *radio) {
+			c.Listen = "127.0.0.1:0"
+			c.Peers = addrs
+		})
 		require.NoError(t, p.Hold(f.ctx, Clicks.At(p, "ada")))
 		all, addrs = append(all, p), append(addrs, p.Addr())
 	}
+
 	for _, p := range all {
 		p.until(func(s edge.Status) bool { return s.Peers == 3 })
 		p.leave()
 	}
+
 	var clicks int64
 	click := func() {
 		for _, p := range all {
 			require.NoError(t, Clicks.At(p, "ada").Add(f.ctx, 1))
 			clicks++
 		}
+
 		for _, p := range all {
 			f.counts(Clicks.At(p, "ada"), clicks)
 		}
 	}
+
 	for begun := time.Now(); time.Since(begun) < time.Second; {
 		click()
 	}
+
 	require.NoError(t, all[3].Close())
 	all = all[:3]
 	click()

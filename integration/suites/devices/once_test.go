@@ -21,8 +21,10 @@ import (
 // The first try is on a slow way to the replica. The repetition takes a quick one.
 func TestATakeThatWasRefusedTakesNothingLater(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, Grains()), t.Context()
+		c := graintest.Start(t, 3, Grains())
+		ctx := t.Context()
 		c.Delay(0, 2, 1500*time.Millisecond)
+
 		repeated := 0
 		for key := range 12 { // the replica of some is silo 2
 			seats := func(at variable.Place) *variable.BoundedCounterHandle { return Seats.At(at, fmt.Sprint(key)) }
@@ -35,6 +37,7 @@ func TestATakeThatWasRefusedTakesNothingLater(t *testing.T) {
 				return c.Silo(1).EdgePipe("ada"), nil
 			}}))
 			require.NoError(t, n.Hold(ctx, seats(n)))
+
 			time.AfterFunc(50*time.Millisecond, func() { _ = first.Close() })
 			var once variable.Once
 			err := seats(n).TakeOnce(ctx, &once, 1)
@@ -42,12 +45,14 @@ func TestATakeThatWasRefusedTakesNothingLater(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 				err = seats(n).TakeOnce(ctx, &once, 1)
 			}
+
 			require.ErrorAs(t, err, new(*crdt.NoRights))
 			require.NoError(t, seats(c.Silo(1)).Add(ctx, 1))
 			time.Sleep(3 * time.Second)
 			require.EqualValues(t, 1, must(seats(c.Silo(1)).Count(ctx)), key)
 			require.NoError(t, n.Close())
 		}
+
 		require.Positive(t, repeated)
 	})
 }

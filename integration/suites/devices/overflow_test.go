@@ -18,8 +18,10 @@ import (
 func TestTheAmountsOfOneMutateCountInFullOrNotAtAll(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, views := t.Context(), variable.Of[*crdt.GCounter]("views")
+		ctx := t.Context()
+		views := variable.Of[*crdt.GCounter]("views")
 		c := graintest.Start(t, 3, []grains.Kind{variable.OfKind(views, crdt.CodecOf(crdt.DecodeGCounter))})
+
 		add := func(ctx context.Context, p variable.Place, second uint64) error {
 			return views.On(p).Mutate(ctx, func(l *crdt.GCounter, as *crdt.Minter) (*crdt.GCounter, error) {
 				delta := l.Add(as.Actor, math.MaxUint64-1)

@@ -29,6 +29,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) < 2 || roles[os.Args[1]] == nil {
 		os.Exit(m.Run())
 	}
+
 	go roles[os.Args[1]](os.Args[2:])
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
@@ -52,6 +53,7 @@ func runWriter(args []string) {
 	n := must(edge.Open(ctx, adaAt(args[0], args[1])))
 	_ = n.Hold(ctx, Clicks.At(n, "ada"), Lonely.At(n, "ada")) // its silo may be down
 	fmt.Println("writes")
+
 	for i := must(strconv.Atoi(args[2])); ; i++ {
 		must(0, Lonely.At(n, "ada").Add(ctx, strconv.Itoa(i)))
 		must(0, Clicks.At(n, "ada").Add(ctx, 1))
@@ -62,23 +64,30 @@ func runWriter(args []string) {
 // A node is killed in the middle of its writes, again and again, and so are silos.
 func TestKilledInTheMiddleOfAWrite(t *testing.T) {
 	t.Parallel()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
 	defer cancel()
+
 	addrs := must(child.SiloAddrs(6))
-	join, urls := strings.Join(addrs[:3], ","), "ws://"+strings.Join(addrs[3:], ",ws://")
-	silos, dirs := make([]*child.Process, 3), []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	join := strings.Join(addrs[:3], ",")
+	urls := "ws://" + strings.Join(addrs[3:], ",ws://")
+	silos := make([]*child.Process, 3)
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	var starting sync.WaitGroup
 	spawn := func(i int) {
 		starting.Go(func() {
 			p, err := child.Spawn(ctx, "silo", addrs[i], addrs[3+i], dirs[i], join)
-			if silos[i] = p; assert.NoError(t, err) {
+			silos[i] = p
+			if assert.NoError(t, err) {
 				t.Cleanup(p.Kill)
 			}
 		})
 	}
+
 	for i := range silos {
 		spawn(i)
 	}
+
 	starting.Wait()
 	require.False(t, t.Failed())
 
@@ -94,25 +103,31 @@ func TestKilledInTheMiddleOfAWrite(t *testing.T) {
 				spawn(round / 4)
 			}
 		}
+
 		starting.Go(w.Kill)
 		for number, err := w.Hear(ctx, patience); err == nil; number, err = w.Hear(ctx, patience) {
 			acknowledged = append(acknowledged, number)
 		}
+
 		starting.Wait()
 	}
+
 	starting.Wait()
 
 	n := must(edge.Open(ctx, adaAt(dir, urls)))
 	defer n.Close()
+
 	require.NoError(t, n.Flush(ctx))
 	require.Empty(t, n.Refused())
 	c := must(cluster.Connect(ctx, cluster.Config{Silos: join, Grains: Shared(), Logger: quiet}))
 	defer c.Close()
+
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		all, err := Lonely.At(n, "ada").All(ctx)
 		require.NoError(t, err)
 		notes := slices.Collect(all)
 		require.Subset(t, notes, acknowledged)
+
 		clicks := int(must(Clicks.At(n, "ada").Value(ctx)))
 		require.True(t, clicks <= len(notes) && clicks >= max(len(acknowledged), len(notes)-rounds), "%d clicks for %d notes", clicks, len(notes))
 		count, err := Lonely.At(c, "ada").Len(ctx)

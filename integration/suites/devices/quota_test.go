@@ -65,6 +65,7 @@ func TestVariablesWithReceiptsGoOnWhenTheQuotaIsFull(t *testing.T) {
 		for _, key := range []string{"a", "b", "c", "d", "e", "a"} {
 			click(t, bob, key)
 		}
+
 		require.Contains(t, bob.Status().Waits, "quota (Stored)")
 		require.Equal(t, 2, bob.Status().Pending)
 		requireClicks(t, c, "a", 2)
@@ -80,6 +81,7 @@ func TestADeviceAtItsQuotaFreesItsOldReceipts(t *testing.T) {
 			require.NoError(t, bob.Flush(t.Context())) // the power cut has taken the last answer
 			click(t, bob, "a")
 		}
+
 		requireClicks(t, c, "a", 12)
 		click(t, bob, "b")
 		require.Contains(t, bob.Status().Waits, "quota (Stored)")
@@ -89,16 +91,20 @@ func TestADeviceAtItsQuotaFreesItsOldReceipts(t *testing.T) {
 func TestChangesWaitForTheirBytes(t *testing.T) {
 	const day = 10 * 24 * 3600 // ten bytes a second
 	withQuota(t, 1, silo.Quota{Written: day}, func(t *testing.T, c *graintest.Cluster, _ *silo.Quota) {
-		bob, ctx := c.Device("bob"), t.Context()
+		bob := c.Device("bob")
+		ctx := t.Context()
 		require.NoError(t, Title.At(bob, "bob").Set(ctx, strings.Repeat("x", day)))
 		require.NoError(t, bob.Flush(ctx))
 		began := time.Now()
+
 		for range 3 {
 			click(t, bob, "bob")
 		}
+
 		require.Contains(t, bob.Status().Waits, "quota (Written)")
 		require.NoError(t, bob.Flush(ctx))
 		require.Greater(t, time.Since(began), 15*time.Second)
+
 		requireClicks(t, c, "bob", 3)
 	})
 }
@@ -106,23 +112,28 @@ func TestChangesWaitForTheirBytes(t *testing.T) {
 // The rule would refuse the click for good, if it took the title that waits for missing.
 func TestAChangeWaitsForOneThatIsOverTheQuota(t *testing.T) {
 	t.Parallel()
+
 	const day = 10 * 24 * 3600 // ten bytes a second
 	hasTitle := func(ctx context.Context, r allow.Request[string]) (bool, error) {
 		title, _, err := Title.At(r, r.Key).Value(ctx)
 		return title != "", err
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{
 			Grains: Grains(), Quota: silo.Quota{Written: day},
 			Rules: []allow.Rule{allow.Write(Clicks, hasTitle), allow.Read(Clicks, allow.Anybody), allow.Others(allow.Anybody)},
 		})
-		bob, ctx := c.Device("bob"), t.Context()
+
+		bob := c.Device("bob")
+		ctx := t.Context()
 		require.NoError(t, Title.At(bob, "other").Set(ctx, strings.Repeat("x", day)))
 		require.NoError(t, bob.Flush(ctx))
 		require.NoError(t, Title.At(bob, "bob").Set(ctx, strings.Repeat("x", 500)))
 		click(t, bob, "bob")
 		soon, cancel := context.WithTimeout(ctx, 3*time.Minute)
 		defer cancel()
+
 		require.NoError(t, bob.Flush(soon))
 		requireClicks(t, c, "bob", 1)
 	})
@@ -130,10 +141,13 @@ func TestAChangeWaitsForOneThatIsOverTheQuota(t *testing.T) {
 
 func TestHeldVariablesOfAPrincipalAreBounded(t *testing.T) {
 	withQuota(t, 1, silo.Quota{Held: 1}, func(t *testing.T, c *graintest.Cluster, _ *silo.Quota) {
-		first, second, ctx := c.Device("bob"), c.Device("bob"), t.Context()
+		first := c.Device("bob")
+		second := c.Device("bob")
+		ctx := t.Context()
 		require.NoError(t, first.Hold(ctx, Notes.At(first, "a")))
 		soon, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
+
 		require.Error(t, second.Hold(soon, Notes.At(second, "b")))
 		require.Contains(t, second.Status().Waits, "quota (Held)")
 		first.Disconnect()
@@ -144,10 +158,13 @@ func TestHeldVariablesOfAPrincipalAreBounded(t *testing.T) {
 
 func TestViewsOfAPrincipalAreBounded(t *testing.T) {
 	withQuota(t, 1, silo.Quota{Readers: 1}, func(t *testing.T, c *graintest.Cluster, _ *silo.Quota) {
-		first, second, ctx := c.Device("bob"), c.Device("bob"), t.Context()
+		first := c.Device("bob")
+		second := c.Device("bob")
+		ctx := t.Context()
 		require.NoError(t, first.Hold(ctx, dataflow.On(first, Popular)))
 		soon, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
+
 		require.Error(t, second.Hold(soon, dataflow.On(second, Popular)))
 		first.Disconnect()
 		require.NoError(t, second.Hold(ctx, dataflow.On(second, Popular)))

@@ -36,11 +36,13 @@ func TestANewKeyIsReadAtOnce(t *testing.T) {
 		require.NoError(t, Notes.At(c, "taken").Add(ctx, "theirs"))
 		d := c.Device("ada")
 		d.Disconnect()
+
 		for _, key := range []string{"new", "taken"} {
 			notes := Notes.At(d, key)
 			require.ErrorIs(t, notes.Remove(ctx, "typo"), edge.ErrNotHeld)
 			require.NoError(t, errors.Join(d.Create(ctx, notes), notes.Add(ctx, "mine", "typo"), notes.Remove(ctx, "typo", "theirs")))
 		}
+
 		d.Restart()
 		require.Equal(t, "mine|mine", notesOf(ctx, d, "new", "taken"))
 		deliver(ctx, t, d)
@@ -112,11 +114,13 @@ func TestARangeHasOnlyWhatMayBeRead(t *testing.T) {
 	var secret, unsure, asked atomic.Int64
 	var expelled atomic.Bool
 	readable := func(_ context.Context, r allow.Request[card]) (bool, error) {
-		if asked.Add(1); r.Key.Number == unsure.Load() {
+		asked.Add(1)
+		if r.Key.Number == unsure.Load() {
 			return false, grains.ErrNotExecuted
 		}
 		return r.Key.Number != secret.Load() && !expelled.Load(), nil
 	}
+
 	member := func(_ context.Context, r allow.Request[string]) (bool, error) {
 		return r.Key == r.Principal && !expelled.Load(), nil
 	}
@@ -127,22 +131,27 @@ func TestARangeHasOnlyWhatMayBeRead(t *testing.T) {
 		for n := range int64(20) {
 			require.NoError(t, errors.Join(cards.At(c, card{"ada", 1 + n%3}).Add(ctx, "x"), cards.At(c, card{"bob", n}).Add(ctx, "x")))
 		}
+
 		d := c.Device("ada")
 		board := edge.Under(d.Node, cards, "ada")
 		keys := func() string {
 			time.Sleep(2 * time.Second)
 			return fmt.Sprint(must(board.Keys(ctx)))
 		}
+
 		for _, prefix := range []string{"", "ada", "bob,"} {
 			require.ErrorIs(t, d.Hold(ctx, edge.Prefix(d.Node, cards, prefix)), grains.ErrDenied)
 		}
+
 		require.NoError(t, d.Hold(ctx, edge.Prefix(d.Node, Notes, "any")))
 		secret.Store(2)
 		unsure.Store(3)
 		require.ErrorIs(t, d.Hold(ctx, board), edge.ErrNotHeld)
+
 		unsure.Store(0)
 		require.Equal(t, "[{ada 1} {ada 3}]", keys())
 		require.Less(t, asked.Load(), int64(20), "no rule was asked about the other board")
+
 		d.Disconnect()
 		require.False(t, must(cards.At(d, card{"ada", 2}).Contains(ctx, "x")), "the device has not heard of it")
 		d.Connect()
@@ -150,6 +159,7 @@ func TestARangeHasOnlyWhatMayBeRead(t *testing.T) {
 		require.Equal(t, "[{ada 1} {ada 3}]", keys())
 		_, err := cards.At(d, card{"ada", 2}).Contains(ctx, "x")
 		require.ErrorIs(t, err, grains.ErrDenied, "online, it does not pass for empty")
+
 		secret.Store(1)
 		require.NoError(t, c.Silo(1).Recheck(ctx, cards.At(c, card{"ada", 1}).ID()))
 		require.Equal(t, "[{ada 2} {ada 3}]", keys())
@@ -171,6 +181,7 @@ func TestAHookSeesAPrefixOnlyIfItAsksForThat(t *testing.T) {
 		}
 		return nil
 	}
+
 	for _, asks := range []bool{false, true} {
 		t.Run(fmt.Sprint(asks), func(t *testing.T) {
 			onSilos(t, graintest.Config{Silos: 2, AuthorizeRead: hook, AuthorizeRanges: asks}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
@@ -197,12 +208,15 @@ func TestARangeThatWasTooLargeComesBack(t *testing.T) {
 		for i := range device.MaxHeld + 1 {
 			require.NoError(t, notes(i).Add(ctx, "x"))
 		}
+
 		d := c.Device("ada")
 		board := edge.Prefix(d.Node, Notes, "b/")
 		require.ErrorIs(t, d.Hold(ctx, board), grains.ErrTooLarge)
+
 		for i := range device.MaxHeld {
 			require.NoError(t, notes(i+1).Remove(ctx, "x"))
 		}
+
 		time.Sleep(20 * time.Second)
 		require.Equal(t, []string{"b/0"}, must(board.Keys(ctx)))
 	})
@@ -215,21 +229,29 @@ func TestANewRangeIsListedWhileTheDeviceWrites(t *testing.T) { listNewRange(t, 5
 // listNewRange has the right come with the first change, while the silo is about to refuse the first list.
 func listNewRange(t *testing.T, writes int) {
 	var founded atomic.Bool
-	founds := func(context.Context, allow.Request[string]) (bool, error) { founded.Store(true); return true, nil }
+	founds := func(context.Context, allow.Request[string]) (bool, error) {
+		founded.Store(true)
+		return true, nil
+	}
+
 	slow := func(context.Context, allow.Request[string]) (bool, error) {
 		defer time.Sleep(time.Second)
 		return founded.Load(), nil
 	}
+
 	book := []allow.Rule{allow.Write(Clicks, founds), allow.Prefix(Notes, slow), allow.Read(Notes, allow.SignedIn), allow.Admin(allow.ByPort)}
 	onSilos(t, graintest.Config{Silos: 1, Rules: book}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		d := c.Device("ada")
 		board := edge.Prefix(d.Node, Notes, "b/")
 		require.NoError(t, errors.Join(d.Create(ctx, board), Notes.At(c, "b/1").Add(ctx, "theirs")))
+
 		for i := range 50 {
-			if time.Sleep(100 * time.Millisecond); i < writes {
+			time.Sleep(100 * time.Millisecond)
+			if i < writes {
 				require.NoError(t, Clicks.At(d, "b").Add(ctx, 1))
 			}
 		}
+
 		require.Equal(t, []string{"b/1"}, must(board.Keys(ctx)))
 	})
 }
@@ -253,13 +275,17 @@ func TestCatchUpNamesARangeThatTheSiloLacks(t *testing.T) {
 
 func TestRangesCountForQuotas(t *testing.T) {
 	withQuota(t, 1, silo.Quota{Readers: 1, Held: 2}, func(t *testing.T, c *graintest.Cluster, _ *silo.Quota) {
-		d, ctx := c.Device("bob"), t.Context()
+		d := c.Device("bob")
+		ctx := t.Context()
 		for _, key := range []string{"a/1", "b/1", "b/2", "b/3"} {
 			require.NoError(t, Clicks.At(c, key).Add(ctx, 1))
 		}
-		a, b := edge.Prefix(d.Node, Clicks, "a/"), edge.Prefix(d.Node, Clicks, "b/")
+
+		a := edge.Prefix(d.Node, Clicks, "a/")
+		b := edge.Prefix(d.Node, Clicks, "b/")
 		require.NoError(t, d.Hold(ctx, a))
 		require.ErrorContains(t, d.Hold(ctx, b), "quota (Readers)")
+
 		d.Release(a)
 		require.ErrorContains(t, d.Hold(ctx, b), "quota (Held)")
 	})
@@ -272,6 +298,7 @@ func TestARangeOfLongKeysComesInPages(t *testing.T) {
 			want = append(want, fmt.Sprintf("b/%04000d", i))
 			require.NoError(t, Lonely.At(c, want[i]).Add(ctx, "x"))
 		}
+
 		d := c.Device("ada")
 		all := edge.Prefix(d.Node, Lonely, "b/")
 		require.NoError(t, d.Hold(ctx, all))
@@ -290,15 +317,19 @@ func TestARangeHasTheRemovalsOfItsEmptiedKeys(t *testing.T) {
 			}
 			return err
 		}))
+
 		deliver(ctx, t, maker)
 		all := edge.Prefix(d.Node, guests, "")
 		require.NoError(t, d.Hold(ctx, all))
 		require.Empty(t, must(all.Keys(ctx)))
+
 		d.Disconnect()
 		d.Release(guests.At(d, shelves[0])) // the range keeps it
+
 		for _, key := range shelves {
 			require.NoError(t, guests.At(d, key).Add(ctx, "carol"))
 		}
+
 		deliver(ctx, t, d)
 		for _, key := range shelves {
 			require.True(t, must(guests.At(c, key).Contains(ctx, "carol")), key)

@@ -40,8 +40,10 @@ func (s *site) dir(name string, i int) string {
 func (s *site) run(name string, silos int) {
 	c := rig.New(silo.Config{Grains: Grains(), Friends: &silo.Friends{}}, rig.Addrs(silos, "silo-%d:7000")...)
 	for i := range c.Configs {
-		c.Configs[i].DataDir, c.Configs[i].Memory = s.dir(name, i), nil
+		c.Configs[i].DataDir = s.dir(name, i)
+		c.Configs[i].Memory = nil
 	}
+
 	s.network, s.silos = c.Network, c.Silos
 	require.NoError(s.t, c.Start(s.ctx))
 	s.serving.Store(s.silos[silos-1])
@@ -51,11 +53,13 @@ func (s *site) stop() {
 	ended, end := context.WithCancel(s.ctx)
 	end() // nobody waits for grains to move
 	s.serving.Store(nil)
+
 	for _, one := range s.silos {
 		if one != nil {
 			_ = one.Stop(ended)
 		}
 	}
+
 	s.silos = nil
 }
 
@@ -103,6 +107,7 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 			dir := filepath.Join(s.root, "backup")
 			operator := must(cluster.Operate(s.ctx, cluster.Config{Silos: address(0), Listen: "operator:1", Network: s.network.Messages, Logger: quiet}, ""))
 			defer operator.Close()
+
 			must(operator.Backup(s.ctx, dir, cluster.BackupOptions{}))
 			return func() {
 				must(cluster.RestoreBackup(dir, s.dir("restored", 0)))
@@ -118,6 +123,7 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newSite(t)
 			s.run("data", 3)
 			ctx, mobile := s.ctx, s.device()
@@ -134,6 +140,7 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 			tablet.note("of the tablet")
 			s.stop()
 			require.NoError(t, errors.Join(Clicks.At(mobile, "ada").Add(ctx, 100), mobile.Close(), tablet.Close()))
+
 			twin := *mobile
 			twin.config.Dir = t.TempDir()
 			require.NoError(t, os.CopyFS(twin.config.Dir, os.DirFS(mobile.config.Dir)))
@@ -142,12 +149,14 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 			laptop := s.device()
 			laptop.note("wednesday") // it gets the dot that tuesday had
 			laptop.note("thursday")
+
 			for _, p := range []*phone{mobile, &twin} {
 				p.requireEarlier()
 				require.NoError(t, errors.Join(p.HandBack(ctx), p.Flush(ctx), p.HandBack(ctx)))
 				require.Empty(t, p.Refused())
 				s.shows(Notes.At(p, "ada"), "monday", "tuesday", "wednesday", "thursday")
 			}
+
 			s.shows(Notes.At(s.silos[0], "ada"), "monday", "tuesday", "wednesday", "thursday")
 			s.counts(Clicks.At(s.silos[0], "ada"), 106)
 
@@ -159,9 +168,11 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 			require.Len(t, left, 2)
 			require.EqualValues(t, 1, must(Clicks.At(left[0], "ada").Value(ctx)))
 			require.Equal(t, []string{"monday", "of the tablet", "tuesday"}, s.now(Notes.At(left[1], "ada")))
+
 			tablet.Discard(left...)
 			tablet.restart()
 			require.Zero(t, tablet.Status().Leftovers)
+
 			s.requireApart(alice)
 		})
 	}
@@ -180,6 +191,7 @@ func (s *site) requireApart(alice *phone) {
 	} else {
 		require.ErrorContains(t, err, "another cluster")
 	}
+
 	require.Equal(t, []string{"lost"}, s.now(Notes.At(alice, "us")))
 	require.Equal(t, []string{"new", "newer"}, s.now(Notes.At(bob, "us")))
 
@@ -189,12 +201,14 @@ func (s *site) requireApart(alice *phone) {
 	require.NoError(t, errors.Join(alice.HandBack(s.ctx), alice.Flush(s.ctx), alice.Share(s.ctx, Notes.At(alice, "us"))))
 	s.stop()
 	defer must(alice.Pipe(bob.Node))()
+
 	require.NoError(t, Notes.At(alice, "us").Add(s.ctx, "again"))
 	s.shows(Notes.At(bob, "us"), "lost", "new", "newer", "again")
 }
 
 func TestARefusalSaysThatItRemoves(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	p := f.phone("ada")
 	notes := Notes.At(p, "ada")

@@ -15,7 +15,8 @@ import (
 
 func TestAVariableIsDroppedWhileDevicesUseIt(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, Grains()), t.Context()
+		c := graintest.Start(t, 3, Grains())
+		ctx := t.Context()
 		away, online := c.Device("ada"), c.Device("ada")
 		require.NoError(t, Clicks.At(online, "ada").Add(ctx, 1))
 		require.NoError(t, flush(t, online))
@@ -66,7 +67,8 @@ func TestAVariableIsDroppedWhileDevicesUseIt(t *testing.T) {
 
 func TestChangesOutlastARollbackOfAllSilos(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, withoutClicks(Grains())), t.Context()
+		c := graintest.Start(t, 3, withoutClicks(Grains()))
+		ctx := t.Context()
 		d := c.DeviceWith("ada", edge.Config{Grains: Shared()})
 		deploy := func(build []grains.Kind) {
 			for i := range 3 {
@@ -95,9 +97,11 @@ func TestChangesOutlastARollbackOfAllSilos(t *testing.T) {
 
 func TestAWatchOfADroppedVariableEnds(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c := graintest.Start(t, 1, Grains())
+		ctx := t.Context()
 		d := c.Device("ada")
 		require.NoError(t, d.Hold(ctx, Clicks.At(d, "ada"))) // the ledger has never changed it
+
 		ended := make(chan error, 1)
 		go func() {
 			for _, err := range Clicks.At(d, "ada").Watch(ctx, nil) {
@@ -106,8 +110,10 @@ func TestAWatchOfADroppedVariableEnds(t *testing.T) {
 				}
 			}
 		}()
+
 		c.Upgrade(0, withoutClicks(Grains()))
 		d.Connect()
+
 		select {
 		case err := <-ended:
 			require.ErrorIs(t, err, edge.ErrDropped)
@@ -119,7 +125,8 @@ func TestAWatchOfADroppedVariableEnds(t *testing.T) {
 
 func TestChangesOutlastATrialOnOneSilo(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, withoutClicks(Grains())), t.Context()
+		c := graintest.Start(t, 3, withoutClicks(Grains()))
+		ctx := t.Context()
 		c.Upgrade(0, Grains())
 		c.Upgrade(0, withoutClicks(Grains()))
 		d := c.DeviceWith("ada", edge.Config{Grains: Shared()})

@@ -31,6 +31,7 @@ func (p *phone) loses(h edge.Holdable) {
 
 func TestAHookThatHangsForOneKeyDoesNotStopARevocation(t *testing.T) {
 	t.Parallel()
+
 	var hangs, fired atomic.Bool
 	f := start(t, 1, silo.Config{AuthorizeRead: func(ctx context.Context, r grains.Reading) error {
 		switch {
@@ -41,8 +42,10 @@ func TestAHookThatHangsForOneKeyDoesNotStopARevocation(t *testing.T) {
 		case r.Variable.Kind() == "notes" && fired.Load():
 			return errFired
 		}
+
 		return nil
 	}}, askOften)
+
 	p := f.phone("ada")
 	require.NoError(t, p.Hold(f.ctx, Clicks.At(p, "ada"), Notes.At(p, "ada")))
 	hangs.Store(true)
@@ -65,6 +68,7 @@ func (s *overQuota) Write(ctx context.Context, batch []store.Record, durable boo
 
 func TestARevokedCopyIsDeletedFromAFullDisk(t *testing.T) {
 	t.Parallel()
+
 	var fired atomic.Bool
 	f := start(t, 1, silo.Config{AuthorizeRead: func(_ context.Context, r grains.Reading) error {
 		if fired.Load() && r.Variable.Kind() != "lonely" {
@@ -72,6 +76,7 @@ func TestARevokedCopyIsDeletedFromAFullDisk(t *testing.T) {
 		}
 		return nil
 	}}, askOften)
+
 	disk := store.NewMemory()
 	secrets := func() (n int) {
 		require.NoError(t, disk.Copy().Load(f.ctx, func(_ string, value []byte) error {
@@ -80,6 +85,7 @@ func TestARevokedCopyIsDeletedFromAFullDisk(t *testing.T) {
 		}))
 		return n
 	}
+
 	require.NoError(t, Notes.At(f.silos[0], "ada").Add(f.ctx, "confidential"))
 	quota := &overQuota{Store: disk}
 	p := f.phone("ada", onDisk(quota))
@@ -126,8 +132,11 @@ func TestAPeerDoesNotBringARevokedCopyBack(t *testing.T) {
 func TestManyHangingKeysDelayARevocationBySeconds(t *testing.T) {
 	t.Parallel()
 	for name, contact := range map[string]func(*graintest.Device){
-		"at a contact": func(p *graintest.Device) { p.Disconnect(); p.Connect() },
-		"online":       func(*graintest.Device) { time.Sleep(5 * time.Minute) }, // simulated
+		"at a contact": func(p *graintest.Device) {
+			p.Disconnect()
+			p.Connect()
+		},
+		"online": func(*graintest.Device) { time.Sleep(5 * time.Minute) }, // simulated
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -141,12 +150,15 @@ func TestManyHangingKeysDelayARevocationBySeconds(t *testing.T) {
 					default:
 						time.Sleep(200 * time.Millisecond)
 					}
+
 					return errFired
 				}})
+
 				p := c.Device("ada")
 				for i := range 100 {
 					require.NoError(t, p.Hold(t.Context(), Clicks.At(p, strconv.Itoa(i))))
 				}
+
 				require.NoError(t, p.Hold(t.Context(), Notes.At(p, "ada")))
 				fired.Store(true)
 				contact(p)
@@ -171,13 +183,16 @@ func TestAnOldVerdictIsAskedAgainBeforeAKeyIsSent(t *testing.T) {
 			if first.Load().Variable == r.Variable {
 				return errFired
 			}
+
 			time.Sleep(90 * time.Millisecond)
 			return nil
 		}})
+
 		p := c.Device("ada")
 		for i := range 100 {
 			require.NoError(t, p.Hold(t.Context(), Clicks.At(p, strconv.Itoa(i))))
 		}
+
 		p.Disconnect()
 		slow.Store(true)
 		p.Connect()
@@ -188,7 +203,9 @@ func TestAnOldVerdictIsAskedAgainBeforeAKeyIsSent(t *testing.T) {
 
 func TestReleasingAViewMakesRoomAtOnce(t *testing.T) {
 	t.Parallel()
-	f, disk := start(t, 1, silo.Config{}), store.NewMemory()
+
+	f := start(t, 1, silo.Config{})
+	disk := store.NewMemory()
 	require.NoError(t, Notes.At(f.silos[0], "bob").Add(f.ctx, strings.Repeat("v", 10_000)))
 	f.shows(Shouts.At(f.silos[0], "bob"), strings.Repeat("V", 10_000))
 	p := f.phone("ada", onDisk(disk))
@@ -196,6 +213,7 @@ func TestReleasingAViewMakesRoomAtOnce(t *testing.T) {
 	require.Eventually(t, func() bool { return must(dataflow.On(p, Popular).Len(f.ctx)) == 1 }, patience, tick)
 	require.NoError(t, p.Close())
 	require.NoError(t, disk.Open())
+
 	p.open()
 	disk.Limit(15_000)
 	require.NoError(t, Lonely.At(f.silos[0], "ada").Add(f.ctx, strings.Repeat("x", 30_000)))

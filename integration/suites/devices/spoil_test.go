@@ -39,13 +39,15 @@ type commons struct {
 func onCommons(t *testing.T, replicas int, test func(*testing.T, *commons)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		text, kept := wire.StringCodec[string](), variable.Replicas(replicas)
+		text := wire.StringCodec[string]()
+		kept := variable.Replicas(replicas)
 		c := &commons{t: t, likes: variable.Counter("likes", kept), views: variable.GCounter("views", kept),
 			items: variable.Set[string]("items", kept), contact: variable.Of[*contact]("contact", kept)}
 		c.Cluster = graintest.Start(t, 3, []grains.Kind{
 			variable.CounterKind(c.likes), variable.GCounterKind(c.views), variable.SetKind(c.items, text),
 			variable.OfKind(c.contact, crdt.PairCodec(crdt.RegisterCodec(text), crdt.SetCodec(text))),
 		})
+
 		test(t, c)
 	})
 }
@@ -57,13 +59,20 @@ func (c *commons) flush(d *graintest.Device) {
 
 // handIn hands operations in at a silo, as the first changes of a new device that checks nothing.
 func (c *commons) handIn(silo int, id grains.ID, ops ...[]byte) commit.Answered {
-	ctx, conn := c.t.Context(), c.Silo(silo).EdgePipe("mallory")
+	ctx := c.t.Context()
+	conn := c.Silo(silo).EdgePipe("mallory")
 	_, err := session.Greet(ctx, conn, session.Hello{})
 	require.NoError(c.t, err)
-	s, answers := session.New(conn, session.Config{}), make(chan []byte, 1)
-	s.HandleNotify(session.ServiceSync, func(b []byte) error { answers <- b; return nil })
+	s := session.New(conn, session.Config{})
+	answers := make(chan []byte, 1)
+	s.HandleNotify(session.ServiceSync, func(b []byte) error {
+		answers <- b
+		return nil
+	})
+
 	s.Start()
 	defer s.Close(nil)
+
 	c.openings++
 	h := &commit.HandIn{Device: uint64(c.openings)}
 	change := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + c.openings, Device: h.Device, Born: time.Now().UnixNano()}, Variable: id}
@@ -72,11 +81,13 @@ func (c *commons) handIn(silo int, id grains.ID, ops ...[]byte) commit.Answered 
 		change.Seal()
 		h.Changes = append(h.Changes, change)
 	}
+
 	m := device.Message{HandIn: h}
 	require.NoError(c.t, s.Notify(ctx, session.ServiceSync, session.Changes, m.Append(nil)))
 	answer, err := device.DecodeMessage(<-answers)
 	require.NoError(c.t, err)
 	require.NotNil(c.t, answer.Handed, answer.Failed)
+
 	time.Sleep(2 * time.Second)
 	return answer.Handed.Sequences[0]
 }
@@ -101,21 +112,28 @@ func ways(ctx context.Context, d *graintest.Device) map[string]func(func(context
 
 func TestOneUserDoesNotFillACounter(t *testing.T) {
 	onCommons(t, 1, func(t *testing.T, c *commons) {
-		ctx, bob, alice := t.Context(), c.Device("bob"), c.Device("alice")
+		ctx := t.Context()
+		bob := c.Device("bob")
+		alice := c.Device("alice")
+
 		for range 3 {
 			require.NoError(t, c.likes.On(bob).Add(ctx, math.MaxInt64))
 			require.NoError(t, c.likes.On(bob).Add(ctx, -math.MaxInt64))
 		}
+
 		c.flush(bob)
 		require.Len(t, bob.Refused(), 6)
+
 		for way, by := range ways(ctx, bob) {
 			require.ErrorIs(t, by(func(ctx context.Context) error { return c.views.On(bob).Add(ctx, math.MaxUint64) }), grains.ErrTooLarge, way)
 		}
+
 		// Each of these fits, and all together do not.
 		for silo := range 3 {
 			answer := c.handIn(silo, c.views.On(c).ID(), slices.Repeat([][]byte{crdt.GCounterOp{N: crdt.MaxAmount}.Append(nil)}, 300)...)
 			require.NotEmpty(t, answer.Receipt.Refusals)
 		}
+
 		before, err := c.views.On(c).Value(ctx)
 		require.NoError(t, err)
 
@@ -127,6 +145,7 @@ func TestOneUserDoesNotFillACounter(t *testing.T) {
 		likes, err := c.likes.On(c).Value(ctx)
 		require.NoError(t, err)
 		require.EqualValues(t, 12, likes)
+
 		after, err := c.views.On(c).Value(ctx)
 		require.NoError(t, err)
 		require.Equal(t, uint64(5e9), after-before)
@@ -136,11 +155,13 @@ func TestOneUserDoesNotFillACounter(t *testing.T) {
 // The application may add any amount. Once a row is full, the next replica counts, and then the write is refused.
 func TestAnAmountThatCannotCountIsRefused(t *testing.T) {
 	onCommons(t, 3, func(t *testing.T, c *commons) {
-		ctx, likes := t.Context(), c.likes.On(c)
+		ctx := t.Context()
+		likes := c.likes.On(c)
 		for range 2 * 3 {
 			require.NoError(t, likes.Add(ctx, math.MaxInt64))
 			require.NoError(t, likes.Add(ctx, -math.MaxInt64))
 		}
+
 		require.ErrorIs(t, likes.Add(ctx, 2), grains.ErrTooLarge)
 
 		block := func(n int64) error {
@@ -149,6 +170,7 @@ func TestAnAmountThatCannotCountIsRefused(t *testing.T) {
 		require.NoError(t, block(math.MaxInt64))
 		require.NoError(t, block(math.MaxInt64))
 		require.ErrorIs(t, block(2), grains.ErrTooLarge)
+
 		alice := c.Device("alice")
 		require.NoError(t, c.likes.On(alice).Add(ctx, 2))
 		c.flush(alice)
@@ -167,12 +189,14 @@ func TestConcurrentAmountsCountInFullOrNotAtAll(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			onCommons(t, 1, func(t *testing.T, c *commons) {
 				const amount, writers, fit = uint64(1 << 62), 32, 3
-				views, results := c.views.On(c), make(chan error, writers)
+				views := c.views.On(c)
+				results := make(chan error, writers)
 				for range writers {
 					go func() {
 						results <- write(t.Context(), c, func(ctx context.Context) error { return views.Add(ctx, amount) })
 					}()
 				}
+
 				counted := 0
 				for range writers {
 					if err := <-results; err == nil {
@@ -181,6 +205,7 @@ func TestConcurrentAmountsCountInFullOrNotAtAll(t *testing.T) {
 						require.ErrorIs(t, err, grains.ErrTooLarge)
 					}
 				}
+
 				require.Equal(t, fit, counted)
 				time.Sleep(2 * time.Second)
 				value, err := views.Value(t.Context())
@@ -197,12 +222,14 @@ func TestTheLedgerRefusesAChangeThatItsRowCannotHold(t *testing.T) {
 		const nearlyFull = uint64(math.MaxUint64 - 1)
 		views := c.views.On(c)
 		require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error { return views.Add(ctx, nearlyFull) }))
+
 		for silo := range 3 {
 			answer := c.handIn(silo, wire.NewID("views", ""), crdt.GCounterOp{N: 2}.Append(nil))
 			why, refused := answer.Receipt.Refused(1)
 			require.True(t, refused, "at silo %d", silo)
 			require.Contains(t, why.Reason, "no room left")
 		}
+
 		value, err := views.Value(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, nearlyFull, value)
@@ -230,7 +257,9 @@ func (c *commons) shown() (name string, phones *crdt.Set[string]) {
 
 func TestATimeFarAheadBlocksNoLaterWrite(t *testing.T) {
 	onCommons(t, 1, func(t *testing.T, c *commons) {
-		ctx, bob, alice := t.Context(), c.Device("bob"), c.Device("alice")
+		ctx := t.Context()
+		bob := c.Device("bob")
+		alice := c.Device("alice")
 		for way, by := range ways(ctx, bob) {
 			require.NoError(t, by(func(ctx context.Context) error { return c.rename(ctx, bob, "bob's", math.MaxInt64-1) }), way)
 			time.Sleep(2 * time.Second)
@@ -253,17 +282,21 @@ func TestATimeFarAheadBlocksNoLaterWrite(t *testing.T) {
 
 // removalOf returns a draft that ends some dots of an actor.
 func removalOf(actor crdt.Actor, after, n uint64) *contact {
-	phones, m := crdt.NewSet[string](), &crdt.Minter{Actor: actor, Next: after}
+	phones := crdt.NewSet[string]()
+	m := &crdt.Minter{Actor: actor, Next: after}
 	for range n {
 		phones.Add(m, "x")
 	}
+
 	phones.Clear()
 	return crdt.NewPair[*crdt.Register[string]](nil, phones)
 }
 
 func TestARemovalCannotNameLaterAdditions(t *testing.T) {
 	onCommons(t, 3, func(t *testing.T, c *commons) {
-		ctx, bob, alice := t.Context(), c.Device("bob"), c.Device("alice")
+		ctx := t.Context()
+		bob := c.Device("bob")
+		alice := c.Device("alice")
 		require.NoError(t, c.addPhone(ctx, c, "first"))
 		_, phones := c.shown()
 		replica := phones.Dots("first")[0].Actor
@@ -272,15 +305,18 @@ func TestARemovalCannotNameLaterAdditions(t *testing.T) {
 				require.Error(t, by(func(ctx context.Context) error { return c.contact.On(bob).Join(ctx, removalOf(actor, 1, 100)) }), way)
 			}
 		}
+
 		removesOwn := func(beyond uint64) error {
 			return inBlockOf(ctx, bob, func(ctx context.Context) error {
 				if err := c.addPhone(ctx, bob, "own"); err != nil {
 					return err
 				}
+
 				l, err := c.contact.On(bob).Value(ctx)
 				if err != nil {
 					return err
 				}
+
 				own := l.Second().Dots("own")[0]
 				return c.contact.On(bob).Join(ctx, removalOf(own.Actor, own.Counter-1, 1+beyond))
 			})
@@ -292,6 +328,7 @@ func TestARemovalCannotNameLaterAdditions(t *testing.T) {
 		for silo := range 3 {
 			require.NoError(t, c.addPhone(ctx, c.Silo(silo), fmt.Sprint("silo ", silo)))
 		}
+
 		time.Sleep(2 * time.Second)
 		_, phones = c.shown()
 		spoiled := phones.Dots("silo 1")[0]
@@ -308,7 +345,8 @@ func TestARemovalCannotNameLaterAdditions(t *testing.T) {
 
 func TestAHandInRemovesOnlyWhatItNames(t *testing.T) {
 	onCommons(t, 1, func(t *testing.T, c *commons) {
-		ctx, items := t.Context(), c.items.On(c)
+		ctx := t.Context()
+		items := c.items.On(c)
 		require.NoError(t, items.Add(ctx, "milk"))
 		var milk crdt.Dot
 		require.NoError(t, wire.Of(c).Read(ctx, items.ID(), func(o wire.Object) {
@@ -316,6 +354,7 @@ func TestAHandInRemovesOnlyWhatItNames(t *testing.T) {
 			require.NoError(t, err)
 			milk = s.Dots("milk")[0]
 		}))
+
 		removal := func(element string, d crdt.Dot) []byte {
 			return crdt.AppendSetOp(nil, crdt.SetOp[string]{Remove: []string{element}, Observed: []crdt.Dot{d}}, wire.StringCodec[string]())
 		}
@@ -324,6 +363,7 @@ func TestAHandInRemovesOnlyWhatItNames(t *testing.T) {
 			require.Len(t, answer.Receipt.Refusals, 2)
 			require.Contains(t, answer.Receipt.Refusals[1].Reason, "does not name")
 		}
+
 		require.NoError(t, items.Add(ctx, "bread"))
 		all, err := items.All(ctx)
 		require.NoError(t, err)

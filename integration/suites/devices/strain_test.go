@@ -24,6 +24,7 @@ import (
 
 func TestSlowAuthorizeDoesNotBlockADevice(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{Authorize: func(ctx context.Context, c grains.Call) error {
 		delay := 20 * time.Millisecond
 		if c.Variable.Key() == "hangs" {
@@ -31,6 +32,7 @@ func TestSlowAuthorizeDoesNotBlockADevice(t *testing.T) {
 		}
 		return backoff.Wait(ctx, delay)
 	}})
+
 	p := f.phone("ada", offline, onDisk(store.NewMemory()))
 	for i := range 60 {
 		require.NoError(t, Clicks.At(p, fmt.Sprint(i)).Add(f.ctx, 1))
@@ -38,15 +40,20 @@ func TestSlowAuthorizeDoesNotBlockADevice(t *testing.T) {
 			require.NoError(t, Clicks.At(p, "hangs").Add(f.ctx, 1))
 		}
 	}
+
 	p.off.Store(false)
 	for i := range 60 {
 		f.counts(Clicks.At(f.silos[0], fmt.Sprint(i)), 1)
 	}
+
 	require.Empty(t, p.Refused())
 }
 
 func onDisk(s store.Store) func(*edge.Config, *radio) {
-	return func(c *edge.Config, _ *radio) { c.Dir, c.Store = "", s }
+	return func(c *edge.Config, _ *radio) {
+		c.Dir = ""
+		c.Store = s
+	}
 }
 
 func TestFullDiskTakesChangesWhileOnline(t *testing.T) {
@@ -97,7 +104,9 @@ func (s *unsure) Write(ctx context.Context, batch []store.Record, durable bool) 
 
 func TestFailedStoreLeavesTheOutcomeUnknown(t *testing.T) {
 	t.Parallel()
-	f, disk := start(t, 1, silo.Config{}), &unsure{Store: store.NewMemory()}
+
+	f := start(t, 1, silo.Config{})
+	disk := &unsure{Store: store.NewMemory()}
 	p := f.phone("ada", offline, onDisk(disk))
 	disk.fail.Store(true)
 	err := Clicks.At(p, "ada").Add(f.ctx, 1)
@@ -118,27 +127,32 @@ func countingFetches(principal string, n *atomic.Int64) silo.Config {
 
 func TestDeviceAheadOfTheLedgerDoesNotDisturbOthers(t *testing.T) {
 	t.Parallel()
+
 	var fetches atomic.Int64
 	f := start(t, 3, countingFetches("ada", &fetches))
 	ada := f.phone("ada")
 	disk := store.NewMemory()
 	const meta = "\x08\x01\x40\xff\xff\xff\x7f" // format 1, and a position that the ledger never reaches
 	require.NoError(t, disk.Write(f.ctx, []store.Record{{Key: "m", Value: []byte(meta)}}, true))
+
 	bob := f.phone("bob", onDisk(disk))
 	keys := []string{"a", "b", "c", "d"} // the only replica of some is another silo
 	for _, key := range keys {
 		require.NoError(t, ada.Hold(f.ctx, Lonely.At(ada, key)))
 	}
+
 	before := fetches.Load()
 	var holding sync.WaitGroup
 	for _, key := range keys {
 		holding.Go(func() { assert.ErrorContains(t, bob.Hold(f.ctx, Lonely.At(bob, key)), "has not yet applied") })
 	}
+
 	holding.Wait()
 	for _, key := range keys {
 		require.NoError(t, Lonely.At(f.silos[0], key).Add(f.ctx, "milk"))
 		f.shows(Lonely.At(ada, key), "milk")
 	}
+
 	require.Equal(t, before, fetches.Load())
 }
 
@@ -157,6 +171,7 @@ func (g gated) Read(ctx context.Context) ([]byte, error) {
 
 func TestLaggingDeviceComparesAgain(t *testing.T) {
 	t.Parallel()
+
 	var fetches atomic.Int64
 	var gate sync.RWMutex
 	var dials atomic.Int64
@@ -168,16 +183,19 @@ func TestLaggingDeviceComparesAgain(t *testing.T) {
 		}
 	})
 	require.NoError(t, p.Hold(f.ctx, Notes.At(p, "ada")))
+
 	before := fetches.Load()
 	var notes []string
 	func() {
 		gate.Lock()
 		defer gate.Unlock()
+
 		for i := range 60 {
 			notes = append(notes, fmt.Sprint(i, strings.Repeat("X", 50_000)))
 			require.NoError(t, Notes.At(f.silos[0], "ada").Add(f.ctx, notes[i]))
 		}
 	}()
+
 	require.Eventually(t, func() bool { return len(f.now(Notes.At(p, "ada"))) == len(notes) }, patience, tick)
 	require.Greater(t, fetches.Load(), before)
 	require.EqualValues(t, 1, dials.Load(), "in the same session")

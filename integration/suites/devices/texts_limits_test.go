@@ -18,18 +18,21 @@ const smallMessage = 8 << 10
 
 func TestTextEditorsOutliveLargeEdits(t *testing.T) {
 	inNewsroom(t, graintest.Config{MaxMessage: smallMessage}, func(t *testing.T, ctx context.Context, r *newsroom) {
-		ada, page := r.writer("ada"), strings.Repeat("a🍷é.", smallMessage/8-8)
+		ada := r.writer("ada")
+		page := strings.Repeat("a🍷é.", smallMessage/8-8)
 		for _, p := range []variable.Place{r, r.Silo(1), ada} {
 			e := must(Essay.On(p).Edit(ctx))
 			r.do(e.Splice(0, 0, "kept"))
 			require.ErrorIs(t, e.Splice(0, 4, strings.Repeat("x", smallMessage)), grains.ErrTooLarge)
 			require.Equal(t, "kept", e.Value())
+
 			must(e.Undo())
 			require.Empty(t, e.Value(), "the paste was no step")
 
 			for range 8 {
 				r.do(e.Splice(0, 0, page))
 			}
+
 			r.do(e.Splice(0, len([]rune(e.Value())), "x"))
 			must(e.Undo())
 			r.do(e.Flush(ctx), ada.Flush(ctx))
@@ -60,15 +63,18 @@ func TestTextOfADividedUndoIsNotDeletedAlone(t *testing.T) {
 				r.do(e.Splice(0, 0, c.second), e.Splice(0, 0, c.first))
 				r.do(e.Splice(0, len(e.Value()), "new"), e.Flush(ctx), ada.Flush(ctx))
 				r.free.Store(false)
+
 				if c.offline {
 					ada.Disconnect()
 				}
+
 				must(e.Undo())
 				r.do(e.Flush(ctx))
 				r.handIn(ctx, ada)
 				kept := must(Essay.On(r).Value(ctx))
 				require.Equal(t, "new", strings.ReplaceAll(kept, "x", ""))
 				require.Contains(t, givenBack(ctx, ada.Node), "!")
+
 				must(e.Pull())
 				require.Equal(t, kept, e.Value())
 
@@ -102,6 +108,7 @@ func TestTextEditsPileUpWithinTheLimit(t *testing.T) {
 		for i := range 200 {
 			r.do(e.Splice(i, 0, strings.Repeat("wine ", 40)))
 		}
+
 		close(slow.open)
 		r.do(e.Close())
 		r.handIn(ctx, ada)
@@ -116,6 +123,7 @@ func TestTextEditorsStopAtADeletion(t *testing.T) {
 		editors := []*variable.TextEditor{must(Memos.At(r, "a").Edit(ctx)), must(Memos.At(ada, "a").Edit(ctx))}
 		r.do(Memos.Delete(ctx, r.Silo(0), "a"))
 		time.Sleep(20 * time.Second)
+
 		for i, e := range editors {
 			require.ErrorIs(t, e.Splice(0, 0, "x"), wire.ErrDeleted, "editor %d", i)
 			r.do(e.Close())

@@ -40,6 +40,7 @@ func inNewsroom(t *testing.T, config graintest.Config, test func(t *testing.T, c
 	synctest.Test(t, func(t *testing.T) {
 		r := &newsroom{t: t}
 		config.Silos, config.Grains, config.Friends = 3, Grains(), &silo.Friends{}
+
 		config.Authorize = func(ctx context.Context, _ grains.Call) error {
 			if r.free.Load() {
 				return nil
@@ -47,11 +48,14 @@ func inNewsroom(t *testing.T, config graintest.Config, test func(t *testing.T, c
 			if e, _ := variable.Edited[string](ctx); strings.Contains(fmt.Sprint(e.Inserted), "!") {
 				return errors.New("too loud")
 			}
+
 			return nil
 		}
+
 		r.Cluster = graintest.StartWith(t, config)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
+
 		test(t, ctx, r)
 	})
 }
@@ -82,6 +86,7 @@ func (r *newsroom) handIn(ctx context.Context, all ...*graintest.Device) {
 		d.Connect()
 		require.NoError(r.t, d.Flush(ctx), "%v", d.Pending())
 	}
+
 	time.Sleep(time.Second)
 }
 
@@ -166,13 +171,17 @@ func TestTextsAndListsMergeAfterBeingOffline(t *testing.T) {
 		r.types(Essay.On(ada), 3, "ne")
 		r.do(Essay.On(bob).Splice(ctx, 1, 0, "bread"))
 		require.Equal(t, 1, bob.Status().Pending)
+
 		r.do(Column.On(ada).Move(ctx, 0, 1), Column.On(ada).RemoveFunc(ctx, is("d")))
 		r.do(Column.On(bob).MoveFunc(ctx, is("a"), 99), Column.On(bob).MoveFunc(ctx, is("d"), 0))
 		require.ErrorIs(t, Column.On(ada).MoveFunc(ctx, is("d"), 0), variable.ErrNoElement)
+
 		r.handIn(ctx, ada, bob)
 
-		merged, column := must(Essay.On(r).Value(ctx)), slices.Collect(must(Column.On(r).All(ctx)))
+		merged := must(Essay.On(r).Value(ctx))
+		column := slices.Collect(must(Column.On(r).All(ctx)))
 		require.Contains(t, []string{"[winebread]", "[breadwine]"}, merged)
+
 		r.reads(merged, ada, bob)
 		require.Contains(t, []string{"bac", "bca"}, strings.Join(column, ""))
 		require.Equal(t, column, slices.Collect(must(Column.On(ada).All(ctx))))
@@ -187,16 +196,19 @@ func TestTextsInGroupsAndAtOtherSilos(t *testing.T) {
 			memo := Memos.At(ada, key)
 			r.do(ada.Hold(ctx, memo))
 			ada.Disconnect()
+
 			for _, last := range []string{"", "!"} {
 				r.types(memo, must(memo.Len(ctx)), "12")
 				r.do(ada.Group(ctx, func(ctx context.Context) error {
 					return errors.Join(memo.Append(ctx, "3"), memo.Append(ctx, "4"), Essay.On(ada).Append(ctx, last))
 				}))
 			}
+
 			r.do(memo.Append(ctx, "5"))
 			r.handIn(ctx, ada)
 			require.Equal(t, "123412", must(Memos.At(r, key).Value(ctx)))
 			require.Len(t, ada.Refused(), 4)
+
 			ada.Dismiss(ada.Refused()...)
 		}
 	})
@@ -211,9 +223,11 @@ func TestTextsInAStruct(t *testing.T) {
 				if reset {
 					delta.Views = c.Views.Reset()
 				}
+
 				return delta, nil
 			})
 		}
+
 		r.do(write(r, "a", false))
 		time.Sleep(time.Second)
 		ada := r.writer("ada")
@@ -222,6 +236,7 @@ func TestTextsInAStruct(t *testing.T) {
 		r.handIn(ctx, ada)
 		r.do(write(ada, "d", true))
 		time.Sleep(time.Second)
+
 		for _, p := range []variable.Place{r, ada} {
 			card := must(TheCard.On(p).Value(ctx))
 			require.Equal(t, "a.b.c.d. [d c b a] 4", fmt.Sprintf("%s %v %d", card.Title.Value(), card.Steps.Values(), card.Tags.Len()))
@@ -235,15 +250,18 @@ func TestTextOnARefusedChangeIsGivenBack(t *testing.T) {
 		editor := must(Essay.On(ada).Edit(ctx))
 		var watched atomic.Value
 		watched.Store("")
+
 		go func() {
 			for changes := range Essay.On(ada).Watch(ctx, nil) {
 				watched.Store(spliced(watched.Load().(string), changes))
 			}
 		}()
+
 		ada.Disconnect()
 		r.types(Essay.On(ada), 0, "hi! yo")
 		synctest.Wait()
 		require.Equal(t, "hi! yo", spliced("", must(editor.Pull())))
+
 		r.do(editor.Splice(6, 0, "u"), editor.Flush(ctx), editor.Splice(0, 0, "o"), editor.Flush(ctx))
 		r.handIn(ctx, ada)
 		r.reads("ohi", r, ada)
@@ -287,22 +305,28 @@ func TestTextEditorsSurviveAKill(t *testing.T) {
 				r.do(editors[2].Flush(ctx))
 				r.Kill(0)
 			}
+
 			e := editors[step%3]
 			before := e.Value()
 			require.Equal(t, spliced(before, must(e.Pull())), e.Value())
+
 			pos := random.IntN(len(e.Value()) + 1)
 			r.do(e.Splice(pos, 0, "x"), e.Continue(pos, 1, fmt.Sprint(step%3)))
 			time.Sleep(30 * time.Millisecond)
 		}
+
 		for range 30 {
 			must(editors[1].Undo())
 		}
+
 		must(editors[1].Redo())
 		r.do(editors[0].Flush(ctx), editors[1].Flush(ctx), editors[2].Flush(ctx), ada.Flush(ctx), bob.Flush(ctx))
 		time.Sleep(20 * time.Second)
 		require.Empty(t, append(ada.Refused(), bob.Refused()...))
+
 		text := must(Essay.On(r).Value(ctx))
 		require.Equal(t, strings.Repeat("0", 30)+"1"+strings.Repeat("2", 30), string(slices.Sorted(slices.Values([]byte(text)))))
+
 		for _, e := range editors {
 			must(e.Pull())
 			require.Equal(t, text, e.Value())
@@ -320,9 +344,12 @@ func TestTextEditorsSurviveAKill(t *testing.T) {
 
 func TestTextBetweenFriends(t *testing.T) {
 	inNewsroom(t, graintest.Config{}, func(t *testing.T, ctx context.Context, r *newsroom) {
-		ada, bob, eve := r.friend("ada"), r.friend("bob"), r.friend("eve")
+		ada := r.friend("ada")
+		bob := r.friend("bob")
+		eve := r.friend("eve")
 		defer must(ada.Pipe(bob.Node))()
 		defer must(bob.Pipe(eve.Node))()
+
 		want := ""
 		for i, d := range []*graintest.Device{ada, bob, eve, bob, ada, bob} {
 			r.types(Essay.On(d), i, fmt.Sprint(i, "x"))
@@ -330,6 +357,7 @@ func TestTextBetweenFriends(t *testing.T) {
 			want += fmt.Sprint(i)
 			r.reads(want, ada, bob, eve)
 		}
+
 		bob.Restart()
 		r.handIn(ctx, bob)
 		r.reads(want, r, bob)
@@ -337,6 +365,7 @@ func TestTextBetweenFriends(t *testing.T) {
 
 		bob.Disconnect()
 		defer must(ada.Pipe(bob.Node))()
+
 		r.types(Essay.On(ada), 6, "!")
 		r.reads(want+"!", bob)
 		r.types(Essay.On(bob), 7, "ok")
@@ -349,7 +378,9 @@ func TestTextBetweenFriends(t *testing.T) {
 func TestTextOfFriendsWhoComeAndGo(t *testing.T) {
 	inNewsroom(t, graintest.Config{Lag: 20 * time.Millisecond}, func(t *testing.T, ctx context.Context, r *newsroom) {
 		all := []*graintest.Device{r.friend("ada"), r.friend("bob"), r.friend("eve"), r.friend("bob")}
-		random, part, typed := rand.New(rand.NewPCG(1, 2)), func() {}, 0
+		random := rand.New(rand.NewPCG(1, 2))
+		part := func() {}
+		typed := 0
 		for range 200 {
 			i := random.IntN(len(all))
 			switch d, what := all[i], random.IntN(20); {
@@ -371,8 +402,10 @@ func TestTextOfFriendsWhoComeAndGo(t *testing.T) {
 				r.do(Essay.On(d).Append(ctx, fmt.Sprint(i)))
 				typed++
 			}
+
 			time.Sleep(time.Duration(random.IntN(60)) * time.Millisecond)
 		}
+
 		part()
 		r.handIn(ctx, all...)
 		text := must(Essay.On(r).Value(ctx))
@@ -380,30 +413,36 @@ func TestTextOfFriendsWhoComeAndGo(t *testing.T) {
 			require.Empty(t, d.Refused(), "device %d", i)
 			r.reads(text, d)
 		}
+
 		require.Len(t, text, typed)
 	})
 }
 
 func TestTextInAnothersNameIsRefused(t *testing.T) {
 	inNewsroom(t, graintest.Config{}, func(t *testing.T, ctx context.Context, r *newsroom) {
-		eve, id := r.writer("eve"), Essay.On(r).ID()
+		eve := r.writer("eve")
+		id := Essay.On(r).ID()
 		insert := func(as *crdt.Minter, s string) []byte { return must(crdt.NewText().Splice(as, 0, 0, s)).Append(nil) }
 		ofAda := insert(crdt.NewPen("ada", 7, 0).Draft(), "x")
 		ahead := must(crdt.TextOf(crdt.Shape[string]{Deleted: []crdt.Run{{Actor: 7, From: 1, To: 99}}})).Append(nil)
+
 		for range 2 {
 			r.do(wire.Of(r).Mutate(ctx, id, insert(crdt.NewPen("", 7, 0).Draft(), "a")))
 		}
+
 		time.Sleep(time.Second)
 		other := insert(crdt.NewPen("", 7, 0).Draft(), "b")
 		for i, op := range [][]byte{ofAda, ahead, other, insert(&crdt.Minter{Actor: 7}, "x"), insert(crdt.NewDraft(), "x")} {
 			require.Error(t, wire.Of(eve).Mutate(variable.WithLevel(ctx, variable.Majority), id, op), i)
 			online := must(eve.Online(ctx))
 			require.Error(t, txn.Atomic(ctx, online, func(ctx context.Context) error { return wire.Of(online).Mutate(ctx, id, op) }), i)
+
 			if wire.Of(eve).Mutate(ctx, id, op) == nil {
 				r.handIn(ctx, eve)
 				require.Len(t, eve.Refused(), i+1)
 			}
 		}
+
 		r.reads("a", r, eve)
 	})
 }
@@ -427,6 +466,7 @@ func TestTextRulesSeeElements(t *testing.T) {
 		r.do(column.Append(ctx, "bob3"), column.Move(ctx, 2, 0), column.RemoveFunc(ctx, is("bob1")), Essay.On(ada).Set(ctx, ""))
 		r.handIn(ctx, ada)
 		require.Equal(t, []string{"ada2", "bob1", "bob2"}, slices.Collect(must(Column.On(r).All(ctx))))
+
 		r.reads("kept", r, ada)
 		refused := ada.Refused()
 		require.Len(t, refused, 4)
@@ -436,13 +476,17 @@ func TestTextRulesSeeElements(t *testing.T) {
 		online := must(ada.Online(ctx))
 		require.ErrorIs(t, txn.Atomic(ctx, online, func(ctx context.Context) error { return Essay.On(online).Append(ctx, "x") }), grains.ErrDenied)
 		id, signature := crdt.NewPen("", 7, 0).Take(1)
-		cycle := must(crdt.TextOf(crdt.Shape[string]{Places: []crdt.Placement{{Run: crdt.Run{Actor: id.Actor, From: 1, To: 2}, Parent: crdt.Dot{Actor: id.Actor, Counter: 2}}}}))
+		cycle := must(crdt.TextOf(crdt.Shape[string]{Places: []crdt.Placement{{
+			Run:    crdt.Run{Actor: id.Actor, From: 1, To: 2},
+			Parent: crdt.Dot{Actor: id.Actor, Counter: 2},
+		}}}))
 		require.ErrorIs(t, Essay.On(ada).Join(variable.WithLevel(ctx, variable.Majority), cycle.Signed(signature)), grains.ErrDenied)
 	})
 }
 
 func TestTextIsHandedBackAfterARestore(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t)
 	s.run("data", 1)
 	ctx, dir := s.ctx, filepath.Join(s.root, "backup")
@@ -450,6 +494,7 @@ func TestTextIsHandedBackAfterARestore(t *testing.T) {
 	operator := must(cluster.Operate(ctx, cluster.Config{Silos: address(0), Listen: "operator:1", Network: s.network.Messages, Logger: quiet}, ""))
 	must(operator.Backup(ctx, dir, cluster.BackupOptions{}))
 	operator.Close()
+
 	write := func(name string) *phone {
 		p := s.phone(name, s.as(name))
 		require.NoError(t, errors.Join(p.Hold(ctx, Essay.On(p)), Essay.On(p).Append(ctx, " "), Essay.On(p).Append(ctx, name), p.Flush(ctx)))
@@ -457,15 +502,18 @@ func TestTextIsHandedBackAfterARestore(t *testing.T) {
 		require.NoError(t, errors.Join(p.CatchUp(ctx), p.Close()))
 		return p
 	}
+
 	ada, bob := write("ada"), write("bob")
 	s.stop()
 	must(cluster.RestoreBackup(dir, s.dir("restored", 0)))
 	s.run("restored", 1)
 	require.NoError(t, Essay.On(s.silos[0]).Splice(ctx, 0, 0, "new "))
+
 	for _, p := range []*phone{bob, ada} {
 		p.requireEarlier()
 		require.NoError(t, errors.Join(p.HandBack(ctx), p.Flush(ctx)))
 	}
+
 	require.Empty(t, ada.Refused())
 	require.Equal(t, " bob", givenBack(ctx, bob.Node))
 	require.NoError(t, errors.Join(bob.Redo(ctx, bob.Refused()...), bob.Flush(ctx)))

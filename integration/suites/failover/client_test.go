@@ -23,7 +23,8 @@ func TestAClientFindsSilosThatHaveMoved(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const silos, clientAddr = 8, "app:1"
-		before, after := rig.Addrs(silos, "old-%d:7000"), rig.Addrs(silos, "new-%d:7000")
+		before := rig.Addrs(silos, "old-%d:7000")
+		after := rig.Addrs(silos, "new-%d:7000")
 
 		c := rig.New(silo.Config{Grains: shop.Grains(), Join: strings.Join(before[:3], ",")}, before...)
 		defer time.Sleep(time.Minute)

@@ -55,6 +55,7 @@ func (a *account) Add(ctx context.Context, n int64) (int64, error) {
 			after = *balance
 			return nil
 		})
+
 		return after, err
 	})
 }
@@ -79,6 +80,7 @@ func (a *account) Count(ctx context.Context, name string) (int, error) {
 			n = (*counts)[name]
 			return nil
 		})
+
 		return n, err
 	})
 }

@@ -75,7 +75,8 @@ func TestZeroValuesOfTypesThatEncodeThemselves(t *testing.T) {
 func TestTypesThatEncodeThemselvesAreCopied(t *testing.T) {
 	run(t, graintest.Config{}, func(t *testing.T, w *world) {
 		for i, c := range w.callers() {
-			till, n := GetTill(c, "a"), big.NewInt(10)
+			till := GetTill(c, "a")
+			n := big.NewInt(10)
 
 			sum := must(till.Add(w.ctx, n, false))
 			require.EqualValues(t, 10*(i+1), sum.Int64())

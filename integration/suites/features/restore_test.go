@@ -16,10 +16,13 @@ import (
 func TestARestoreKeepsZerosReferencesAndEncodedTypes(t *testing.T) {
 	t.Parallel()
 
-	root, ctx, quiet := t.TempDir(), t.Context(), slog.New(slog.DiscardHandler)
+	root := t.TempDir()
+	ctx := t.Context()
+	quiet := slog.New(slog.DiscardHandler)
 	start := func(dir string, network *silo.Network) *silo.Silo {
 		s := must(silo.Start(ctx, silo.Config{
-			Grains: Grains(new(Notes)), Advertise: "a:1", Join: "a:1", Network: network, DataDir: filepath.Join(root, dir), Logger: quiet, Lease: 10 * time.Second,
+			Grains: Grains(new(Notes)), Advertise: "a:1", Join: "a:1", Network: network,
+			DataDir: filepath.Join(root, dir), Logger: quiet, Lease: 10 * time.Second,
 		}))
 		t.Cleanup(func() { _ = s.Stop(context.Background()) })
 

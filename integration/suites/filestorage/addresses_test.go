@@ -53,6 +53,7 @@ func openClub(t *testing.T, silos int) *club {
 	require.NoError(t, err)
 	c.prepare(t, silos)
 	require.NoError(t, c.start())
+
 	put(t, c.silos[0], "a/b", "0123456789")
 	return c
 }
@@ -62,9 +63,11 @@ func (c *club) prepare(t *testing.T, silos int) {
 		c.asked.Store(&r)
 		return !c.closed.Load() && (slices.Contains(r.Claims().Roles, "member") || strings.HasPrefix(r.Key, "open")), nil
 	}
+
 	c.site = prepare(t, silos, silo.Config{Files: c.bucket, Rules: []rules.Rule{
 		rules.Read(Photos, member), rules.Write(Photos, rules.Anybody), rules.Others(rules.Anybody),
 	}})
+
 	for i := range c.configs {
 		c.configs[i].Grains = slices.Concat(Grains(), login.Grains())
 	}
@@ -77,6 +80,7 @@ func (c *club) handler(at int) http.Handler {
 		require.NoError(c, err)
 		c.handlers[s] = s.API(l.Who, c.config)
 	}
+
 	return c.handlers[s]
 }
 
@@ -84,10 +88,13 @@ func (c *club) handler(at int) http.Handler {
 func (c *club) want(status, at int, line string, headers ...string) string {
 	c.Helper()
 	method, path, _ := strings.Cut(line, " ")
-	r, w := httptest.NewRequest(method, path, nil), httptest.NewRecorder()
+	r := httptest.NewRequest(method, path, nil)
+	w := httptest.NewRecorder()
+
 	for pair := range slices.Chunk(headers, 2) {
 		r.Header.Set(pair[0], pair[1])
 	}
+
 	c.handler(at).ServeHTTP(w, r)
 	require.Equal(c, status, w.Code, "%.60s at silo %d: %s", line, at, w.Body)
 	return w.Body.String()
@@ -121,6 +128,7 @@ func TestAnAddressReadsOneFileAtEverySiloUntilItExpires(t *testing.T) {
 		require.NoError(t, err)
 		_, query, _ := strings.Cut(path, "?")
 		_, signature, _ := strings.Cut(query, "=")
+
 		sameKey, _ := c.address(ada, "photos/album,1")
 		for line, status := range map[string]int{
 			"PUT " + path: 405, "DELETE " + path: 405, "POST " + path: 405,
@@ -137,6 +145,7 @@ func TestAnAddressReadsOneFileAtEverySiloUntilItExpires(t *testing.T) {
 		} {
 			c.want(status, 1, line)
 		}
+
 		c.want(401, 1, "GET /files/photos/a/b", "Authorization", "Bearer "+signature)
 		requirePhoto(t, c.silos[0], "a/b", "0123456789")
 
@@ -144,6 +153,7 @@ func TestAnAddressReadsOneFileAtEverySiloUntilItExpires(t *testing.T) {
 		c.want(200, 2, "GET "+path)
 		c.pass(time.Minute)
 		require.Contains(t, c.want(403, 2, "GET "+path), "has expired")
+
 		c.want(403, 0, "GET "+path, c.as(ada)...)
 	})
 }
@@ -152,19 +162,23 @@ func TestAddressesOfUnusualKeysAndLogins(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := openClub(t, 1)
 		c.config.AddressTime = time.Hour
+
 		for key, escaped := range map[string]string{"..": "-?key=..", "-": "-", "ä ?#%+//": "%C3%A4%20%3F%23%25+%2F%2F"} {
 			put(t, c.silos[0], key, key)
 			path, _ := c.address(ada, "photos/"+escaped)
 			require.NotContains(t, path, "/..")
 			require.Equal(t, key, c.want(200, 0, "GET "+path))
 		}
+
 		require.Contains(t, c.want(200, 0, "GET /addresses/photos/a/b", c.as(ada)...), `"expiresIn":3600`)
 		require.Contains(t, c.want(404, 0, "GET /addresses/photos/none", c.as(ada)...), "NoFile")
 		c.want(405, 0, "PUT /addresses/photos/a/b", c.as(ada)...)
+
 		busy := logintest.User{Name: "Cy", Roles: []string{"member"}}
 		for i := range 200 {
 			busy.Roles = append(busy.Roles, fmt.Sprintf("a role with the number %d", i))
 		}
+
 		require.Contains(t, c.want(413, 0, "GET /addresses/photos/a/b", c.as(busy)...), "fewer roles")
 	})
 }
@@ -210,6 +224,7 @@ func TestRulesSeeTheLoginOfAnAddressAtEachRequest(t *testing.T) {
 		c.want(200, 1, "GET "+path, c.as(bob)...)
 		require.Equal(t, principal, c.asked.Load().Principal)
 		require.Equal(t, grains.Claims{Name: ada.Name, Email: ada.Email, Roles: ada.Roles}, c.asked.Load().Claims())
+
 		c.closed.Store(true)
 		require.Contains(t, c.want(403, 1, "GET "+path), "Denied")
 		c.closed.Store(false)
@@ -218,6 +233,7 @@ func TestRulesSeeTheLoginOfAnAddressAtEachRequest(t *testing.T) {
 		_, signature, _ := strings.Cut(path, "=")
 		decoded, err := base64.RawURLEncoding.DecodeString(signature)
 		require.NoError(t, err)
+
 		for _, personal := range []string{principal, ada.Name, ada.Email} {
 			require.NotContains(t, path+string(decoded), personal)
 			require.NotContains(t, string(decoded), base64.StdEncoding.EncodeToString([]byte(personal)))
@@ -231,6 +247,7 @@ func TestRevokeAndErasureEndAddresses(t *testing.T) {
 		old, principal := c.address(ada, "photos/a/b")
 		others, _ := c.address(bob, "photos/a/b")
 		require.NoError(t, c.silos[1].Revoke(t.Context(), principal))
+
 		renewed, _ := c.address(ada, "photos/a/b")
 		check := func() {
 			for at := range c.silos {
@@ -239,16 +256,19 @@ func TestRevokeAndErasureEndAddresses(t *testing.T) {
 				c.want(200, at, "GET "+renewed)
 			}
 		}
+
 		check()
 		for at := range c.silos {
 			c.kill(at)
 		}
+
 		require.NoError(t, c.start())
 		check()
 
 		_, err := c.data().Erase(t.Context(), []cluster.EraseKey{{Kind: "login.User", Key: principal}}, cluster.EraseOptions{})
 		require.NoError(t, err)
 		require.Contains(t, c.want(403, 2, "GET "+renewed), "was revoked")
+
 		c.want(200, 2, "GET "+others)
 	})
 }
@@ -258,18 +278,21 @@ func TestRevokeEndsADownloadThatBeginsWhileItRuns(t *testing.T) {
 		c := openClub(t, 3)
 		large := put(t, c.silos[0], "large", string(noise(1<<20)))
 		path, principal := c.address(ada, "photos/large")
-		handler, w := c.handler(0), httptest.NewRecorder()
+		handler := c.handler(0)
+		w := httptest.NewRecorder()
 		begun, revoked := make(chan bool), make(chan bool)
 		wait := func(string) {
 			close(begun)
 			<-revoked
 		}
+
 		c.bucket.getting.Store(&wait)
 		c.kill(2) // Revoke waits for this silo, after it has ended the sessions of the others.
 		go func() {
 			assert.NoError(t, c.silos[1].Revoke(t.Context(), principal))
 			close(revoked)
 		}()
+
 		synctest.Wait()
 		handler.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
 		<-begun
@@ -280,7 +303,8 @@ func TestRevokeEndsADownloadThatBeginsWhileItRuns(t *testing.T) {
 
 func TestARestoredClusterRefusesAddressesThatWereRevokedAfterItsBackup(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, dir := openClub(t, 1), t.TempDir()
+		c := openClub(t, 1)
+		dir := t.TempDir()
 		path, principal := c.address(ada, "photos/a/b")
 		c.backUp(dir, cluster.BackupOptions{})
 		require.NoError(t, c.silos[0].Revoke(t.Context(), principal))

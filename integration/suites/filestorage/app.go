@@ -44,6 +44,7 @@ func (d *darkroom) Copy(ctx context.Context, to string) error {
 		return err
 	}
 	defer r.Close()
+
 	_, err = Photos.At(d, to).Put(ctx, r, files.Options{Type: r.Type, Size: r.Size})
 	return err
 }

@@ -41,7 +41,9 @@ func restore(t *testing.T, dir string, config silo.Config) *site {
 
 func TestAChainOfBackupsHasEachFileOnce(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		s, all, large := start(t, 1, silo.Config{}), t.TempDir(), string(noise(700<<10))
+		s := start(t, 1, silo.Config{})
+		all := t.TempDir()
+		large := string(noise(700 << 10))
 		c, sunday, monday := s.silos[0], filepath.Join(all, "sunday"), filepath.Join(all, "monday")
 		plain, err := s.operator.Backup(t.Context(), t.TempDir(), cluster.BackupOptions{})
 		require.NoError(t, err)
@@ -94,7 +96,8 @@ func TestAStartRemovesTheRestOfARestore(t *testing.T) {
 
 func TestARestoredClusterHasItsOwnCopy(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		b, dir := newBucket(t), t.TempDir()
+		b := newBucket(t)
+		dir := t.TempDir()
 		s := start(t, 3, silo.Config{Files: b, Ledgers: 2})
 		var first files.Info
 		for i := range 20 {
@@ -128,7 +131,8 @@ func TestARestoredClusterHasItsOwnCopy(t *testing.T) {
 
 func TestABackupSavesWhatExistsAndNamesLostFiles(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		s, dir := start(t, 1, silo.Config{}), t.TempDir()
+		s := start(t, 1, silo.Config{})
+		dir := t.TempDir()
 		put(t, s.silos[0], "kept", "kept bytes")
 		lost := put(t, s.silos[0], "lost", "lost bytes")
 		require.NoError(t, os.Remove(holding(t, s.configs[0].DataDir, "lost bytes")[0]))
@@ -136,6 +140,7 @@ func TestABackupSavesWhatExistsAndNamesLostFiles(t *testing.T) {
 		_, err := s.operator.Backup(t.Context(), rest, cluster.BackupOptions{})
 		require.ErrorIs(t, err, cluster.ErrLostFile)
 		require.ErrorContains(t, err, `key "lost" of files:photos`)
+
 		saved, err := cluster.VerifyBackup(rest)
 		require.NoError(t, err)
 		require.Equal(t, &backup.Stored{Count: 1, Bytes: 10, New: 10, Lost: []string{lost.Tag}}, saved.Stored)
@@ -146,6 +151,7 @@ func TestABackupSavesWhatExistsAndNamesLostFiles(t *testing.T) {
 		s.configs[0].Grains = slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Files() != nil })
 		require.NoError(t, s.start())
 		require.Equal(t, backup.Stored{Count: 1, Bytes: 10, New: 10, Lost: []string{lost.Tag}}, s.backUp(dir, cluster.BackupOptions{Partial: true}))
+
 		restored := restore(t, dir, silo.Config{}).silos[0]
 		requirePhoto(t, restored, "kept", "kept bytes")
 		_, err = read(t, Photos.At(restored, "lost"))
@@ -161,7 +167,8 @@ func TestABuildWithoutTheStoreProtectsItsFiles(t *testing.T) {
 		s.configs[0].Grains = slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Files() != nil })
 		require.NoError(t, s.start())
 		second := s.configs[0]
-		second.Advertise, second.DataDir = "b:7000", t.TempDir()
+		second.Advertise = "b:7000"
+		second.DataDir = t.TempDir()
 		_, err := silo.Start(t.Context(), second)
 		require.ErrorContains(t, err, "keeps its files to itself")
 
@@ -178,6 +185,7 @@ func (s *site) backupSteps() func(link.BackupRequest) *link.BackupReply {
 	node, err := actor.Start(actor.Config{Network: s.configs[0].Network.Messages, Addr: "steps:1", Logger: s.configs[0].Logger})
 	require.NoError(s, err)
 	s.Cleanup(func() { _ = node.Stop(context.Background()) })
+
 	return func(r link.BackupRequest) *link.BackupReply {
 		answer, err := node.Request(s.Context(), "a:7000", link.ServiceBackup, r.Append(nil))
 		require.NoError(s, err)
@@ -189,20 +197,27 @@ func (s *site) backupSteps() func(link.BackupRequest) *link.BackupReply {
 
 func TestEachPullOfAFileCanBeRepeated(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		s, want := start(t, 1, silo.Config{}), string(noise(300<<10))
-		file, ask := put(t, s.silos[0], "k", want), s.backupSteps()
+		s := start(t, 1, silo.Config{})
+		want := string(noise(300 << 10))
+		file := put(t, s.silos[0], "k", want)
+		ask := s.backupSteps()
 		held := ask(link.BackupRequest{Op: link.BackupHold, Backup: 1})
 		ask(link.BackupRequest{Op: link.BackupCapture, Backup: 1, Position: held.Position, KnowsFiles: true})
 		ask(link.BackupRequest{Op: link.BackupGoOn, Backup: 1})
 		defer ask(link.BackupRequest{Op: link.BackupEnd, Backup: 1})
-		got, pull := "", link.BackupRequest{Op: link.BackupFile, Backup: 1, File: file.Tag}
+
+		got := ""
+		pull := link.BackupRequest{Op: link.BackupFile, Backup: 1, File: file.Tag}
 		for end := false; !end; {
 			pull.Seq++
 			ask(pull) // this answer is lost
 			reply := ask(pull)
 			require.Equal(t, link.AdminOK, reply.Status, reply.Detail)
-			got, end = got+string(reply.Data), reply.End
+
+			got = got + string(reply.Data)
+			end = reply.End
 		}
+
 		require.True(t, got == want, "the bytes differ")
 	})
 }
@@ -214,6 +229,7 @@ func TestAnEarlierSiloctlTakesNoBackupWithoutTheFiles(t *testing.T) {
 		ask := s.backupSteps()
 		held := ask(link.BackupRequest{Op: link.BackupHold, Backup: 1})
 		require.Contains(t, ask(link.BackupRequest{Op: link.BackupCapture, Backup: 1, Position: held.Position}).Detail, "a siloctl of the silos' build")
+
 		ask(link.BackupRequest{Op: link.BackupEnd, Backup: 1})
 	})
 }
@@ -221,7 +237,8 @@ func TestAnEarlierSiloctlTakesNoBackupWithoutTheFiles(t *testing.T) {
 func TestAnErasureTakesAllBytesThatAKeyHasHad(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		b := newBucket(t)
-		s, ctx := start(t, 3, silo.Config{Files: b}), t.Context()
+		s := start(t, 3, silo.Config{Files: b})
+		ctx := t.Context()
 		erase := func() (cluster.Erasure, error) {
 			return s.data().Erase(ctx, []cluster.EraseKey{{Kind: "photos", Key: "key of ada"}}, cluster.EraseOptions{})
 		}
@@ -235,7 +252,8 @@ func TestAnErasureTakesAllBytesThatAKeyHasHad(t *testing.T) {
 		for record, err := range s.data().Get(ctx, "photos", "key of ada") {
 			require.NoError(t, err)
 			require.Empty(t, record.Problem)
-			require.Regexp(t, `^{"name":"`+info.Tag+`","size":"?16"?,"sum":"\w{32}","type":"application/octet-stream","owner":"ada","time":"2000-.*","counted":true}$`, string(record.Value))
+			require.Regexp(t, `^{"name":"`+info.Tag+
+				`","size":"?16"?,"sum":"\w{32}","type":"application/octet-stream","owner":"ada","time":"2000-.*","counted":true}$`, string(record.Value))
 			_, err = s.data().Put(ctx, record, cluster.PutOptions{})
 			require.ErrorContains(t, err, "upload the file instead")
 			shown++

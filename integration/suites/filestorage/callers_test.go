@@ -47,6 +47,7 @@ func TestEachCallerWithEachCapability(t *testing.T) {
 			if err := txn.Atomic(ctx, c, func(ctx context.Context) error { return count.Add(ctx, 1) }); err != nil {
 				return err
 			}
+
 			n, err := count.Value(ctx)
 			assert.EqualValues(t, 1, n, key)
 			return err
@@ -82,10 +83,12 @@ func TestEachCallerWithEachCapability(t *testing.T) {
 			if _, err := f.Put(ctx, strings.NewReader("text"), files.Options{If: files.Absent}); err != nil {
 				return err
 			}
+
 			r, err := f.Open(ctx)
 			if err != nil {
 				return err
 			}
+
 			return errors.Join(iotest.TestReader(r, []byte("text")), r.Close(), f.Delete(ctx))
 		}},
 		{"observe", "process", func(_ context.Context, c grains.Caller, _ string) error {
@@ -97,6 +100,7 @@ func TestEachCallerWithEachCapability(t *testing.T) {
 		}},
 		{"revoke a principal", "process client", grains.Revoke},
 	}
+
 	simulated(t, func(t *testing.T) {
 		forService := make(chan callers.Job)
 		service := silo.Service{Name: "jobs", Run: func(ctx context.Context, c grains.Caller) error {
@@ -105,16 +109,25 @@ func TestEachCallerWithEachCapability(t *testing.T) {
 				job(ctx, c)
 			case <-ctx.Done():
 			}
+
 			return nil
 		}}
-		c, ctx := graintest.StartWith(t, graintest.Config{Grains: callers.Grains(), Services: []silo.Service{service}}), t.Context()
+
+		c := graintest.StartWith(t, graintest.Config{Grains: callers.Grains(), Services: []silo.Service{service}})
+		ctx := t.Context()
 		for caller, start := range map[string]func(callers.Job) error{
 			"grain":   func(callers.Job) error { return callers.GetWorker(c, "grain").Run(ctx) },
 			"step":    func(callers.Job) error { return callers.Steps.At(c, "step").Start(ctx, callers.Order{Job: "step"}) },
 			"trigger": func(callers.Job) error { return callers.Triggered.At(c, "trigger").Add(ctx, 1) },
 			"process": func(callers.Job) error { return callers.Processed.At(c, "process").Add(ctx, 1) },
-			"service": func(job callers.Job) error { forService <- job; return nil },
-			"client":  func(job callers.Job) error { job(ctx, c); return nil },
+			"service": func(job callers.Job) error {
+				forService <- job
+				return nil
+			},
+			"client": func(job callers.Job) error {
+				job(ctx, c)
+				return nil
+			},
 		} {
 			results := make(chan error, len(capabilities))
 			job := func(ctx context.Context, c grains.Caller) {
@@ -122,8 +135,10 @@ func TestEachCallerWithEachCapability(t *testing.T) {
 					results <- capability.use(ctx, c, caller+"-"+strings.ReplaceAll(capability.name, " ", "-"))
 				}
 			}
+
 			callers.Jobs.Store(caller, job)
 			require.NoError(t, start(job), caller)
+
 			for _, capability := range capabilities {
 				err := <-results
 				if slices.Contains(strings.Fields(capability.refusedTo), caller) {
@@ -146,6 +161,7 @@ func TestAnActionThatHasLostItsKeyPublishesNothing(t *testing.T) {
 			<-resume
 			result <- callers.News.At(c, "k").Publish(context.WithoutCancel(ctx), 1)
 		})
+
 		require.NoError(t, callers.Triggered.At(c, "lost").Add(t.Context(), 1))
 		<-resume
 		owner, _ := c.View().Owner(wire.NewID("trigger", "lost"))
@@ -153,6 +169,7 @@ func TestAnActionThatHasLostItsKeyPublishesNothing(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		close(resume)
 		assert.ErrorContains(t, <-result, "process trigger")
+
 		c.Heal()
 	})
 }

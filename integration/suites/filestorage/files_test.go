@@ -28,8 +28,10 @@ import (
 
 func TestAllSilosOfATestShareFiles(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, Grains()), t.Context()
-		scan, page := noise(9<<20), Page{"a,b", 7}
+		c := graintest.Start(t, 3, Grains())
+		ctx := t.Context()
+		scan := noise(9 << 20)
+		page := Page{"a,b", 7}
 		stored, err := Scans.At(c.Silo(0), page).Put(ctx, bytes.NewReader(scan), files.Options{Type: "Image/PNG", Owner: "ada"})
 		require.NoError(t, err)
 		require.Equal(t, files.Info{Size: 9 << 20, Type: "image/png", Owner: "ada", Time: stored.Time, Tag: stored.Tag}, stored)
@@ -69,8 +71,11 @@ func TestAllSilosOfATestShareFiles(t *testing.T) {
 func TestARefusedOrBrokenUploadLeavesNothing(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := start(t, 1, silo.Config{})
-		c, dir, errBroken := s.silos[0], s.configs[0].DataDir, errors.New("broken")
+		c := s.silos[0]
+		dir := s.configs[0].DataDir
+		errBroken := errors.New("broken")
 		first := put(t, c, "k", "kept")
+
 		text := func(bytes int) io.Reader { return strings.NewReader(strings.Repeat("leftover", bytes/8+1)[:bytes]) }
 		for name, try := range map[string]struct {
 			key     string
@@ -96,6 +101,7 @@ func TestARefusedOrBrokenUploadLeavesNothing(t *testing.T) {
 			} else {
 				assert.ErrorIs(t, err, try.want, name)
 			}
+
 			assert.Empty(t, holding(t, dir, "leftover"), name)
 			assert.EqualValues(t, 4096, used(t, c, "ada"), name)
 			requirePhoto(t, c, "k", "kept")
@@ -118,11 +124,14 @@ func TestConcurrentUploadsDoNotPassTheQuota(t *testing.T) {
 	for _, ledgers := range []int{0, 2} {
 		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c, ctx, content := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), Ledgers: ledgers}), t.Context(), noise(1<<20)
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), Ledgers: ledgers})
+				ctx := t.Context()
+				content := noise(1 << 20)
 				upload := func(at int, key string, o files.Options) error {
 					_, err := Photos.At(c.Silo(at%3), key).Put(ctx, bytes.NewReader(content), o)
 					return err
 				}
+
 				var all sync.WaitGroup
 				var stored atomic.Int64
 				var one atomic.Value
@@ -132,10 +141,12 @@ func TestConcurrentUploadsDoNotPassTheQuota(t *testing.T) {
 							assert.ErrorIs(t, err, files.ErrQuota)
 							return
 						}
+
 						stored.Add(1)
 						one.Store(fmt.Sprint(i))
 					})
 				}
+
 				all.Wait()
 				require.EqualValues(t, 3, stored.Load())
 				require.EqualValues(t, 3<<20, used(t, c.Silo(0), "ada"))
@@ -157,7 +168,9 @@ func TestConcurrentUploadsDoNotPassTheQuota(t *testing.T) {
 
 func TestBytesCountUntilTheyAreRemoved(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		b, ctx, mebibyte := newBucket(t), t.Context(), string(noise(1<<20))
+		b := newBucket(t)
+		ctx := t.Context()
+		mebibyte := string(noise(1 << 20))
 		s := start(t, 1, silo.Config{Files: b})
 		c := s.silos[0]
 		upload := func(key string) error {
@@ -236,19 +249,24 @@ func TestBytesThatComeLateGoToo(t *testing.T) {
 			close(written)
 			<-finish
 		}))
-		result, cutOff := make(chan error), c.Silo(2)
+
+		result := make(chan error)
+		cutOff := c.Silo(2)
 		go func() {
 			_, err := Photos.At(cutOff, "k").Put(t.Context(), strings.NewReader("late bytes"), files.Options{})
 			result <- err
 		}()
+
 		<-written
 		c.Partition(2)
 		time.Sleep(swept)
 		require.Empty(t, holding(t, b.dir, "late bytes"))
+
 		c.Heal()
 		c.Settle()
 		close(finish)
 		require.Error(t, <-result)
+
 		_, err := Photos.At(c.Silo(0), "k").Stat(t.Context())
 		require.ErrorIs(t, err, files.ErrNotFound)
 
@@ -308,23 +326,28 @@ func TestAFailingStorageIsATrouble(t *testing.T) {
 
 func TestAMountThatHasGoneTakesAndErasesNothing(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		b, away, ctx := newBucket(t), filepath.Join(t.TempDir(), "away"), t.Context()
+		b := newBucket(t)
+		away := filepath.Join(t.TempDir(), "away")
+		ctx := t.Context()
 		s := start(t, 1, silo.Config{Files: b})
 		c := s.silos[0]
 		upload := func() error {
 			_, err := Photos.At(c, "new").Put(ctx, strings.NewReader("new bytes"), files.Options{})
 			return err
 		}
+
 		erase := func() error {
 			_, err := s.data().Erase(ctx, []cluster.EraseKey{{Kind: "photos", Key: "k"}}, cluster.EraseOptions{})
 			return err
 		}
+
 		for name, use := range map[string]func() error{"upload": upload, "erasure": erase} {
 			put(t, c, "k", "a portrait")
 			require.NoError(t, errors.Join(os.Rename(b.dir, away), os.Mkdir(b.dir, 0o700)))
 			require.ErrorContains(t, use(), "files are elsewhere", name)
 			require.NoError(t, errors.Join(os.Remove(b.dir), os.Rename(away, b.dir)), "the mount point is still empty")
 		}
+
 		require.NoError(t, errors.Join(upload(), erase()))
 		require.Empty(t, holding(t, b.dir, "a portrait"))
 
@@ -343,6 +366,7 @@ func TestAStoredFileSurvivesAPowerCut(t *testing.T) {
 		s.configs[0].Disk = s.configs[0].Disk.CutPower(0, 1)
 		s.kill(0)
 		require.NoError(t, s.start())
+
 		requirePhoto(t, s.silos[0], "k", "a portrait")
 	})
 }
@@ -355,6 +379,7 @@ func TestAStartVisitsNoStoredFile(t *testing.T) {
 		folder := filepath.Join(s.configs[0].DataDir, "files")
 		file := holding(t, folder, "a portrait")[0]
 		require.NoError(t, errors.Join(os.Chmod(folder, 0o755), os.Chmod(file, 0o644), s.start()))
+
 		for path, want := range map[string]os.FileMode{folder: 0o700, file: 0o644} {
 			info, err := os.Stat(path)
 			require.NoError(t, err)
@@ -373,9 +398,12 @@ func TestSilosThatWouldNotFindTheFilesAreRefused(t *testing.T) {
 		}
 		refused(prepare(t, 2, silo.Config{}).start(), "Join names others")
 
-		s, b := start(t, 1, silo.Config{}), newBucket(t)
+		s := start(t, 1, silo.Config{})
+		b := newBucket(t)
 		second := s.configs[0]
-		second.Advertise, second.DataDir, second.Files = "b:7000", t.TempDir(), b
+		second.Advertise = "b:7000"
+		second.DataDir = t.TempDir()
+		second.Files = b
 		_, err := silo.Start(t.Context(), second)
 		refused(err, "keeps its files to itself")
 
@@ -397,7 +425,8 @@ func TestSilosThatWouldNotFindTheFilesAreRefused(t *testing.T) {
 		requirePhoto(t, s.silos[1], "k", "a portrait")
 
 		s.kill(0)
-		s.configs[0].Files, s.configs[0].Join = nil, ""
+		s.configs[0].Files = nil
+		s.configs[0].Join = ""
 		refused(s.start(), "the cluster has 2 silos")
 
 		_, err = silo.Start(t.Context(), silo.Config{Grains: []grains.Kind{files.Of("huge", files.Limits{Size: 65 << 30}).Kind()}})

@@ -43,7 +43,10 @@ func (p pipes) dial(context.Context, string, string) (net.Conn, error) {
 	return near, nil
 }
 
-func (p pipes) Close() error { close(p); return nil }
+func (p pipes) Close() error {
+	close(p)
+	return nil
+}
 
 func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
 
@@ -68,13 +71,15 @@ func serve(t *testing.T, served ...string) *web {
 	}}).Silo(0)
 	who := func(r *http.Request) (string, error) { return r.Header.Get("User"), nil }
 	api := w.silo.API(who, silo.APIConfig{Serve: served, Origins: []string{"https://friend.example"}, MaxBody: 100, Timeout: time.Second})
-	server, listener := &http.Server{Handler: api, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}, make(pipes)
+	server := &http.Server{Handler: api, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}
+	listener := make(pipes)
 	go func() { _ = server.Serve(listener) }()
 	w.client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: listener.dial}}
 	t.Cleanup(func() {
 		require.NoError(t, server.Close())
 		time.Sleep(time.Second) // the server lingers after an unread body
 	})
+
 	return w
 }
 
@@ -85,10 +90,12 @@ func (w *web) send(line string, body io.Reader, headers ...string) (*http.Respon
 	if err != nil {
 		return nil, err
 	}
+
 	r.Header.Set("User", "ada")
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
+
 	return w.client.Do(r)
 }
 
@@ -97,9 +104,11 @@ func (w *web) want(status int, line, body string, headers ...string) (http.Heade
 	response, err := w.send(line, strings.NewReader(body), headers...)
 	require.NoError(w, err, line)
 	defer response.Body.Close()
+
 	answer, err := io.ReadAll(response.Body)
 	require.NoError(w, err, line)
 	require.Equal(w, status, response.StatusCode, "%s %q: %.300s", line, headers, answer)
+
 	return response.Header, string(answer)
 }
 
@@ -110,15 +119,19 @@ func TestAnUploadCanBeCheckedWithoutItsBytes(t *testing.T) {
 			_, answer := w.want(status, "PUT /files/photos/"+key, "", "Martinelli-Check-Size", size, "If-Match", `"never"`)
 			return answer
 		}
+
 		check(204, "ada/k", "1048576")
 		w.want(404, "GET /files/photos/ada/k", "")
 		require.Zero(t, used(t, w.silo, "ada"))
 		require.Contains(t, check(413, "ada/k", "1048577"), "TooLarge")
+
 		check(403, "bob/k", "1")
 		check(400, "ada/k", "-1")
+
 		for _, key := range []string{"ada/1", "ada/2", "ada/3"} {
 			put(t, w.silo, key, string(noise(1<<20)))
 		}
+
 		require.Contains(t, check(413, "ada/k", "1"), "FileQuota")
 		check(204, "ada/1", "1048576")
 	})
@@ -130,6 +143,7 @@ func TestRangesAndConditions(t *testing.T) {
 		const get, put, remove = "GET /files/photos/ada%2Fk", "PUT /files/photos/ada/k", "DELETE /files/photos/-?key=ada/k"
 		_, answer := w.want(404, get, "")
 		require.Contains(t, answer, "NoFile")
+
 		w.want(412, put, "x", "If-Match", "*")
 		header, answer := w.want(201, put, "0123456789", "If-None-Match", "*", "Content-Type", "text/plain")
 		etag := header.Get("ETag")
@@ -155,6 +169,7 @@ func TestRangesAndConditions(t *testing.T) {
 			_, answer := w.want(r.status, get, "", r.headers...)
 			assert.Equal(t, r.content, answer, r.headers)
 		}
+
 		w.want(416, get, "", "Range", "bytes=10-")
 		header, _ = w.want(200, "HEAD /files/photos/ada/k", "")
 		require.Equal(t, []string{"10", etag, "private, no-cache"}, []string{header.Get("Content-Length"), header.Get("ETag"), header.Get("Cache-Control")})
@@ -198,15 +213,18 @@ func TestNoDownloadRunsAsAPage(t *testing.T) {
 			assert.Equal(t, want[1]+"; filename*=utf-8''a%22%0D%0Ab", header.Get("Content-Disposition"), given)
 			assert.Equal(t, "nosniff", header.Get("X-Content-Type-Options"))
 			assert.Equal(t, "default-src 'none'; sandbox", header.Get("Content-Security-Policy"))
+
 			w.want(204, "DELETE /files/photos/ada/a%22%0D%0Ab", "")
 		}
+
 		w.want(400, "PUT /files/photos/ada/k", "x", "Content-Type", "image/png,text/html")
 	})
 }
 
 func TestRequestsThatAreRefused(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		w, mebibyte := serve(t, "files:photos"), string(noise(1<<20))
+		w := serve(t, "files:photos")
+		mebibyte := string(noise(1 << 20))
 		w.want(201, "PUT /files/photos/ada/1", mebibyte)
 		w.want(200, "GET /files/photos/ada/1", "", "User", "bob")
 		w.want(403, "GET /files/photos/ada/1", "", "User", "")
@@ -216,6 +234,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		w.want(403, "DELETE /files/photos/ada/1", "", "Origin", "https://stranger.example")
 		header, _ := w.want(204, "OPTIONS /files/photos/ada/1", "", "Origin", "https://friend.example")
 		require.Contains(t, header.Get("Access-Control-Allow-Methods"), "PUT")
+
 		w.want(404, "GET /files/scans/ada,1", "")
 		w.want(404, "GET /variables/files:photos/ada%2F1", "")
 		w.want(404, "POST /grains/files:photos/ada%2F1/Get", "")
@@ -234,19 +253,24 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		header, answer = w.want(503, "GET /files/photos/ada/1", "")
 		require.Empty(t, header.Get("ETag"))
 		require.NotContains(t, answer, "secret")
+
 		w.bucket.down.Store(false)
 		for _, path := range holding(t, w.bucket.dir, mebibyte) {
 			require.NoError(t, os.WriteFile(path, []byte(mebibyte[:1<<20-1]+"?"), 0o600))
 		}
+
 		response, err := w.send("GET /files/photos/ada/1", nil)
 		require.NoError(t, err)
 		_, err = io.ReadAll(response.Body)
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "damaged bytes never arrive whole")
+
 		_, answer = w.want(500, "GET /files/photos/ada/1", "", "Range", "bytes=786432-")
 		require.Contains(t, answer, "FileDamaged", "nor in two parts")
+
 		for _, path := range holding(t, w.bucket.dir, mebibyte[:1<<20-1]) {
 			require.NoError(t, os.WriteFile(path, []byte(mebibyte), 0o600))
 		}
+
 		header, answer = w.want(200, "GET /files/photos/ada/1", "")
 		require.True(t, answer == mebibyte, "the file was repaired")
 		require.Equal(t, "1048576", header.Get("Martinelli-File-Size"))
@@ -267,7 +291,8 @@ func (u unwrapping) Unwrap() http.ResponseWriter { return u.ResponseWriter }
 
 func TestAFailedDownloadIsAborted(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		b, content := newBucket(t), string(noise(1<<20))
+		b := newBucket(t)
+		content := string(noise(1 << 20))
 		s := graintest.StartWith(t, graintest.Config{Grains: Grains(), Files: b}).Silo(0)
 		api := s.API(func(*http.Request) (string, error) { return "ada", nil }, silo.APIConfig{Serve: []string{"photos"}})
 		for name, middleware := range map[string]http.HandlerFunc{
@@ -283,11 +308,13 @@ func TestAFailedDownloadIsAborted(t *testing.T) {
 				var protocols http.Protocols
 				protocols.SetHTTP1(version == 1)
 				protocols.SetUnencryptedHTTP2(version == 2)
-				server, listener := &http.Server{Handler: middleware, Protocols: &protocols}, make(pipes)
+				server := &http.Server{Handler: middleware, Protocols: &protocols}
+				listener := make(pipes)
 				go func() { _ = server.Serve(listener) }()
 				response, err := (&http.Client{Transport: &http.Transport{Protocols: &protocols, DialContext: listener.dial}}).Get("http://silo/files/photos/k")
 				require.NoError(t, err)
 				require.Equal(t, []int{200, version}, []int{response.StatusCode, response.ProtoMajor})
+
 				_, err = io.ReadAll(response.Body)
 				assert.Error(t, err, "%s, HTTP/%d", name, version)
 				require.NoError(t, errors.Join(response.Body.Close(), server.Close()))
@@ -309,6 +336,7 @@ func TestManyLargeUploadsAtOnce(t *testing.T) {
 				assert.Equal(t, 201, w.Code, w.Body)
 			})
 		}
+
 		all.Wait()
 	})
 }
@@ -323,11 +351,13 @@ func (s slow) Read(p []byte) (int, error) {
 
 func TestOnlyAStallEndsALongTransfer(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		w, scan := serve(t, "*"), noise(3<<20)
+		w := serve(t, "*")
+		scan := noise(3 << 20)
 		response, err := w.send("PUT /files/scans/ada,1", slow{bytes.NewReader(scan)})
 		require.NoError(t, err)
 		require.Equal(t, 201, response.StatusCode)
 		require.NoError(t, response.Body.Close())
+
 		response, err = w.send("GET /files/scans/ada,1", nil)
 		require.NoError(t, err)
 		var got bytes.Buffer
@@ -340,7 +370,10 @@ func TestOnlyAStallEndsALongTransfer(t *testing.T) {
 			"a stall":           func(*io.PipeWriter) { time.Sleep(time.Minute) },
 			"a lost connection": func(to *io.PipeWriter) { to.CloseWithError(errors.New("lost")) },
 			"Revoke":            func(*io.PipeWriter) { require.NoError(t, w.silo.Revoke(t.Context(), "ada")) },
-			"a lost right":      func(to *io.PipeWriter) { w.banned.Store(true); to.Close() },
+			"a lost right": func(to *io.PipeWriter) {
+				w.banned.Store(true)
+				to.Close()
+			},
 		} {
 			from, to := io.Pipe()
 			ended := make(chan bool)
@@ -348,12 +381,14 @@ func TestOnlyAStallEndsALongTransfer(t *testing.T) {
 				response, err := w.send("PUT /files/photos/ada/k", io.MultiReader(iotest.OneByteReader(strings.NewReader("leftover")), from))
 				ended <- err != nil || response.Body.Close() == nil && response.StatusCode >= 400
 			}()
+
 			time.Sleep(time.Second)
 			require.Len(t, holding(t, w.bucket.dir, "leftover"), 1, name)
 			end(to)
 			time.Sleep(time.Second)
 			require.Empty(t, holding(t, w.bucket.dir, "leftover"), name)
 			require.Zero(t, used(t, w.silo, "ada"), name)
+
 			to.Close()
 			require.True(t, <-ended, name)
 			w.banned.Store(false)

@@ -42,6 +42,7 @@ func (s *stretched) route(user string, to int) {
 func (s *stretched) disconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	clear(s.serving)
 	for _, c := range s.conns {
 		_ = c.Close() // a pipe has no error
@@ -52,16 +53,20 @@ func (s *stretched) device(user string) *edge.Node {
 	dial := func(context.Context, string) (session.Conn, error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		if s.serving[user] == nil {
 			return nil, errors.New("the device is offline")
 		}
+
 		conn := s.serving[user].EdgePipe(user)
 		s.conns = append(s.conns, conn)
 		return conn, nil
 	}
+
 	n, err := edge.Open(s.Context(), edge.Config{Grains: list.Grains(), Store: store.NewMemory(), Sync: "wss://list/edge", Dial: dial, Logger: rig.Quiet})
 	require.NoError(s, err)
 	s.Cleanup(func() { require.NoError(s, n.Close()) })
+
 	return n
 }
 
@@ -71,11 +76,13 @@ func (s *stretched) want(status int, user, method, path, body string) string {
 	s.mu.Lock()
 	at := s.serving[user]
 	s.mu.Unlock()
+
 	who := func(*http.Request) (string, error) { return user, nil }
 	answer := httptest.NewRecorder()
 	request := httptest.NewRequestWithContext(s.Context(), method, path, strings.NewReader(body))
 	at.API(who, silo.APIConfig{Serve: []string{"items", "photos", "list.Janitor"}}).ServeHTTP(answer, request)
 	require.Equal(s, status, answer.Code, "%s %s as %s: %s", method, path, user, answer.Body)
+
 	return answer.Body.String()
 }
 
@@ -83,15 +90,18 @@ func (s *stretched) want(status int, user, method, path, body string) string {
 func (s *stretched) share(devices map[string]*edge.Node, item string, want map[string]list.Item) {
 	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
 	defer cancel()
+
 	for user, d := range devices {
 		require.NoError(s, rig.Flush(ctx, d), user)
 		s.want(http.StatusCreated, user, http.MethodPut, "/files/photos/"+item+"-"+user, "photo of "+item+"-"+user)
 	}
+
 	for user, d := range devices {
 		require.Eventually(s, func() bool {
 			items, err := list.Items.On(d).All(ctx)
 			return err == nil && maps.Equal(want, maps.Collect(items))
 		}, 10*time.Second, 100*time.Millisecond, "the items of %s", user)
+
 		for id := range want {
 			require.Equal(s, "photo of "+id, s.want(http.StatusOK, user, http.MethodGet, "/files/photos/"+id, ""))
 		}
@@ -115,11 +125,13 @@ func TestTheTemplateRunsOverThreeRegions(t *testing.T) {
 			c.Kill()
 			time.Sleep(time.Second) // for the messages that are delayed
 		})
-		ctx, s := t.Context(), &stretched{T: t, cluster: c, serving: map[string]*silo.Silo{}}
+		ctx := t.Context()
+		s := &stretched{T: t, cluster: c, serving: map[string]*silo.Silo{}}
 		require.NoError(t, c.Start(ctx))
 
 		homes := map[string]int{"ada": 0, "bob": 2, "cyd": 4}
-		devices, want := map[string]*edge.Node{}, map[string]list.Item{}
+		devices := map[string]*edge.Node{}
+		want := map[string]list.Item{}
 		addOffline := func(item string) {
 			for user, d := range devices {
 				want[item+"-"+user] = list.Item{Text: item, Author: user}

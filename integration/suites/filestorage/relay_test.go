@@ -34,7 +34,10 @@ var errUnavailable = errors.New("503 Service Unavailable")
 
 func drop(context.Context) error        { return io.ErrUnexpectedEOF }
 func unavailable(context.Context) error { return errUnavailable }
-func stall(ctx context.Context) error   { <-ctx.Done(); return ctx.Err() }
+func stall(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
 
 // relay stands between the silos and a provider, and injects faults.
 type relay struct {
@@ -52,9 +55,11 @@ func (r *relay) set(plan func(method, name string) fault) {
 func (r *relay) next(method, name string) fault {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.plan == nil {
 		return fault{}
 	}
+
 	return r.plan(method, name)
 }
 
@@ -84,10 +89,12 @@ func (r *relay) Get(ctx context.Context, name string, offset int64) (io.ReadClos
 	if f.fail != nil && f.at < 0 {
 		return nil, f.fail(ctx)
 	}
+
 	content, err := r.Provider.Get(ctx, name, offset)
 	if err != nil || f.fail == nil {
 		return content, err
 	}
+
 	return struct {
 		io.Reader
 		io.Closer
@@ -116,7 +123,8 @@ type longestPause struct {
 }
 
 func (p *longestPause) Write(b []byte) (int, error) {
-	p.longest, p.last = max(p.longest, time.Since(p.last)), time.Now()
+	p.longest = max(p.longest, time.Since(p.last))
+	p.last = time.Now()
 	return len(b), nil
 }
 
@@ -126,21 +134,31 @@ func (p *longestPause) end() time.Duration { return max(p.longest, time.Since(p.
 func TestTransfersAndBackupsBehindAFaultyRelay(t *testing.T) {
 	seed, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64)
 	t.Log("seed", seed)
+
 	simulated(t, func(t *testing.T) {
 		const keys, largest = 10, 300 << 10
 		s, r := behindRelay(t)
-		all, random := noise(2*largest), rand.New(rand.NewPCG(seed, 0))
-		stored, marker := map[string][]byte{}, ""
-		r.set(func(_, name string) fault { marker = cmp.Or(marker, name); return fault{} })
+		all := noise(2 * largest)
+		random := rand.New(rand.NewPCG(seed, 0))
+		stored := map[string][]byte{}
+		marker := ""
+		r.set(func(_, name string) fault {
+			marker = cmp.Or(marker, name)
+			return fault{}
+		})
+
 		for key := range keys {
 			put(t, s.silos[0], fmt.Sprint(key), "first")
 			stored[fmt.Sprint(key)] = []byte("first")
 		}
-		faults, injected := rand.New(rand.NewPCG(seed, 1)), 0
+
+		faults := rand.New(rand.NewPCG(seed, 1))
+		injected := 0
 		r.set(func(method, name string) (f fault) {
 			if name == marker || method == "DELETE" { // Their timing would change the sequence of the seed.
 				return f
 			}
+
 			at := faults.Int64N(largest+largest/8) - largest/8
 			switch n := faults.IntN(20); {
 			case n < 4:
@@ -152,22 +170,29 @@ func TestTransfersAndBackupsBehindAFaultyRelay(t *testing.T) {
 			default:
 				return f
 			}
+
 			injected++
 			return f
 		})
 
-		failures, dir := map[string]int{}, ""
+		failures := map[string]int{}
+		dir := ""
 		for i := range 200 {
-			key, pause := fmt.Sprint(random.IntN(keys)), &longestPause{last: time.Now()}
-			file, kind, limit := Photos.At(s.silos[0], key), "upload", uploadTime
+			key := fmt.Sprint(random.IntN(keys))
+			pause := &longestPause{last: time.Now()}
+			file := Photos.At(s.silos[0], key)
+			kind := "upload"
+			limit := uploadTime
 			var err error
 			if i%2 == 0 {
 				content := all[random.IntN(largest):][:random.IntN(largest)]
-				if _, err = file.Put(t.Context(), io.TeeReader(bytes.NewReader(content), pause), files.Options{Size: int64(len(content))}); err == nil {
+				_, err = file.Put(t.Context(), io.TeeReader(bytes.NewReader(content), pause), files.Options{Size: int64(len(content))})
+				if err == nil {
 					stored[key] = content
 				}
 			} else {
-				kind, limit = "download", downloadTime
+				kind = "download"
+				limit = downloadTime
 				from, unopened := file.Open(t.Context())
 				require.NoError(t, unopened)
 				var got []byte
@@ -175,23 +200,29 @@ func TestTransfersAndBackupsBehindAFaultyRelay(t *testing.T) {
 				require.NoError(t, from.Close())
 				require.True(t, bytes.HasPrefix(stored[key], got) && (err != nil || len(got) == len(stored[key])), "download %d has other bytes", i)
 			}
+
 			require.LessOrEqual(t, pause.end(), limit, "%s %d", kind, i)
 			if err != nil {
 				require.ErrorIs(t, err, files.ErrStorage)
 				failures[kind]++
 			}
+
 			if i%20 == 19 {
-				dir, pause = t.TempDir(), &longestPause{last: time.Now()}
+				dir = t.TempDir()
+				pause = &longestPause{last: time.Now()}
 				require.EqualValues(t, keys, s.backUp(dir, cluster.BackupOptions{}).Count)
 				require.LessOrEqual(t, pause.end(), backupTime)
+
 				_, err = cluster.VerifyBackup(dir)
 				require.NoError(t, err)
 			}
 		}
+
 		r.set(nil)
 		t.Log(injected, "faults; failures:", failures)
 		require.Greater(t, injected, 100)
 		require.Less(t, failures["download"], 10, "downloads resume")
+
 		restored := restore(t, dir, silo.Config{}).silos[0]
 		for key, want := range stored {
 			got, err := read(t, Photos.At(restored, key))
@@ -216,19 +247,23 @@ func TestASilentStorageEndsTransfersAndShowsInTheStatus(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				s, r := behindRelay(t)
 				put(t, s.silos[0], "k", "a portrait")
+
 				r.set(func(method, _ string) fault {
 					if method != c.method {
 						return fault{}
 					}
 					return fault{stall, c.at}
 				})
-				began, file := time.Now(), Photos.At(s.silos[0], "k")
+
+				began := time.Now()
+				file := Photos.At(s.silos[0], "k")
 				var err error
 				if c.method == "GET" {
 					_, err = read(t, file)
 				} else {
 					_, err = file.Put(t.Context(), strings.NewReader("other"), files.Options{Size: 5})
 				}
+
 				require.ErrorIs(t, err, files.ErrStorage)
 				require.NotErrorIs(t, err, context.Canceled)
 				require.Equal(t, time.Minute, time.Since(began).Round(time.Second))
@@ -237,6 +272,7 @@ func TestASilentStorageEndsTransfersAndShowsInTheStatus(t *testing.T) {
 				r.set(nil)
 				s.pass(2 * swept)
 				require.Empty(t, s.troubles())
+
 				requirePhoto(t, s.silos[0], "k", "a portrait")
 			})
 		})
@@ -246,13 +282,16 @@ func TestASilentStorageEndsTransfersAndShowsInTheStatus(t *testing.T) {
 func TestADownloadThatStallsMidwayEndsAfterAMinute(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s, r := behindRelay(t)
-		info, at := put(t, s.silos[0], "k", "a portrait"), int64(4)
+		info := put(t, s.silos[0], "k", "a portrait")
+		at := int64(4)
 		r.set(func(_, name string) (f fault) {
 			if strings.HasSuffix(name, info.Tag) {
-				f, at = fault{stall, at}, 0
+				f = fault{stall, at}
+				at = 0
 			}
 			return f
 		})
+
 		began := time.Now()
 		_, err := read(t, Photos.At(s.silos[0], "k"))
 		require.ErrorIs(t, err, files.ErrStorage)
@@ -294,16 +333,20 @@ func TestABackupWaitsOutAnOutageAndLeavesOutAnUnreadableFile(t *testing.T) {
 
 func TestARestoreRepeatsAnUploadThatFails(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		s, dir := start(t, 1, silo.Config{}), t.TempDir()
+		s := start(t, 1, silo.Config{})
+		dir := t.TempDir()
 		put(t, s.silos[0], "k", "a portrait")
 		s.backUp(dir, cluster.BackupOptions{})
+
 		faults := []fault{{drop, 4}, {stall, 4}, {unavailable, -1}, {drop, 100}}
 		r := &relay{Provider: newBucket(t), plan: func(string, string) (f fault) {
 			if len(faults) > 0 {
-				f, faults = faults[0], faults[1:]
+				f = faults[0]
+				faults = faults[1:]
 			}
 			return f
 		}}
+
 		requirePhoto(t, restore(t, dir, silo.Config{Files: r}).silos[0], "k", "a portrait")
 	})
 }

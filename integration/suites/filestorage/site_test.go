@@ -52,10 +52,12 @@ func (b *bucket) Put(ctx context.Context, name string, content io.Reader, size i
 	if b.down.Load() {
 		return errDown
 	}
+
 	err := b.Provider.Put(ctx, name, content, size)
 	if f := b.stored.Load(); f != nil {
 		(*f)(name)
 	}
+
 	return err
 }
 
@@ -63,13 +65,16 @@ func (b *bucket) Get(ctx context.Context, name string, offset int64) (io.ReadClo
 	if f := b.getting.Load(); f != nil {
 		(*f)(name)
 	}
+
 	if b.down.Load() {
 		return nil, errDown
 	}
+
 	content, err := b.Provider.Get(ctx, name, offset)
 	if err != nil || !b.hangsUp.Load() {
 		return content, err
 	}
+
 	return struct {
 		io.Reader
 		io.Closer
@@ -98,20 +103,33 @@ type site struct {
 func prepare(t *testing.T, silos int, config silo.Config) *site {
 	s := &site{T: t, silos: make([]*silo.Silo, silos)}
 	addrs := []string{"a:7000", "b:7000", "c:7000"}[:silos]
-	config.Grains, config.Network, config.Join, config.Logger = Grains(), silo.NewNetwork(), strings.Join(addrs, ","), slog.New(slog.DiscardHandler)
+	config.Grains = Grains()
+	config.Network = silo.NewNetwork()
+	config.Join = strings.Join(addrs, ",")
+	config.Logger = slog.New(slog.DiscardHandler)
+
 	for _, addr := range addrs {
-		config.Advertise, config.DataDir = addr, filepath.Join(t.TempDir(), "data")
+		config.Advertise = addr
+		config.DataDir = filepath.Join(t.TempDir(), "data")
 		s.configs = append(s.configs, config)
 	}
+
 	var err error
-	s.operator, err = cluster.Operate(t.Context(), cluster.Config{Silos: config.Join, Listen: "operator:1", Network: config.Network.Messages, Logger: config.Logger}, "")
+	s.operator, err = cluster.Operate(t.Context(), cluster.Config{
+		Silos:   config.Join,
+		Listen:  "operator:1",
+		Network: config.Network.Messages,
+		Logger:  config.Logger,
+	}, "")
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		for i := range s.silos {
 			s.kill(i)
 		}
 		require.NoError(t, s.operator.Close())
 	})
+
 	return s
 }
 
@@ -126,9 +144,13 @@ func (s *site) start() error {
 	var starting errgroup.Group
 	for i := range s.silos {
 		if s.silos[i] == nil {
-			starting.Go(func() (err error) { s.silos[i], err = silo.Start(s.Context(), s.configs[i]); return err })
+			starting.Go(func() (err error) {
+				s.silos[i], err = silo.Start(s.Context(), s.configs[i])
+				return err
+			})
 		}
 	}
+
 	err := starting.Wait()
 	time.Sleep(3 * time.Second) // the silos note the cluster's format
 	return err
@@ -137,9 +159,12 @@ func (s *site) start() error {
 func (s *site) kill(i int) {
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
-	if s.configs[i].Network.Kill(s.configs[i].Advertise); s.silos[i] != nil {
+	s.configs[i].Network.Kill(s.configs[i].Advertise)
+
+	if s.silos[i] != nil {
 		_ = s.silos[i].Stop(dead)
 	}
+
 	s.silos[i] = nil
 }
 
@@ -150,9 +175,11 @@ func (s *site) pass(d time.Duration) { s.configs[0].Network.Advance(d) }
 func (s *site) troubles() (all string) {
 	r, err := s.operator.Inspect(s.Context(), cluster.Inspection{})
 	require.NoError(s, err)
+
 	for _, t := range r.Troubles {
 		all += t.What + ": " + t.Cause + "\n"
 	}
+
 	return all
 }
 
@@ -169,12 +196,15 @@ func holding(t *testing.T, dir, text string) (paths []string) {
 		if err != nil || e.IsDir() {
 			return err
 		}
+
 		content, err := os.ReadFile(path)
 		if bytes.Contains(content, []byte(text)) {
 			paths = append(paths, path)
 		}
+
 		return err
 	}))
+
 	return paths
 }
 
@@ -191,6 +221,7 @@ func read(t *testing.T, f files.File) (string, error) {
 		return "", err
 	}
 	defer r.Close()
+
 	content, err := io.ReadAll(r)
 	return string(content), err
 }
@@ -223,9 +254,14 @@ func begin(t *testing.T, f files.File, first string, o files.Options) (end func(
 		from.Close()
 		result <- err
 	}()
+
 	_, _ = io.WriteString(to, first)
-	wait := sync.OnceValue(func() error { to.Close(); return <-result })
+	wait := sync.OnceValue(func() error {
+		to.Close()
+		return <-result
+	})
 	t.Cleanup(func() { _ = wait() })
+
 	return func(rest string) error {
 		_, _ = io.WriteString(to, rest)
 		return wait()

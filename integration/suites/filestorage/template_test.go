@@ -20,7 +20,11 @@ func TestTheTemplateBoundsIDsAndTexts(t *testing.T) {
 		ada := graintest.StartWith(t, graintest.Config{Grains: list.Grains(), Rules: list.Rules()}).Device("ada")
 		longest := strings.Repeat("1", 196) + "-ada"
 		require.NoError(t, list.Items.On(ada).Set(ctx, longest, list.Item{Text: strings.Repeat("x", 1000), Author: "ada"}))
-		require.NoError(t, list.Items.On(ada).Update(ctx, longest, func(item *list.Item) { item.Text, item.Done = strings.Repeat("y", 1000), true }))
+		require.NoError(t, list.Items.On(ada).Update(ctx, longest, func(item *list.Item) {
+			item.Text = strings.Repeat("y", 1000)
+			item.Done = true
+		}))
+
 		require.NoError(t, ada.Flush(ctx))
 		require.Zero(t, ada.Status().Refused)
 
@@ -39,7 +43,8 @@ func TestTheTemplateAcceptsAUserWhoseNameHasChanged(t *testing.T) {
 		var name atomic.Value
 		name.Store("Ada Byron")
 		claimsOf := func(string) grains.Claims { return grains.Claims{Name: name.Load().(string)} }
-		ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Grains: list.Grains(), Rules: list.Rules(), ClaimsOf: claimsOf})
+		ctx := t.Context()
+		c := graintest.StartWith(t, graintest.Config{Grains: list.Grains(), Rules: list.Rules(), ClaimsOf: claimsOf})
 		ada := c.Device("ada")
 		for _, want := range []string{"Ada Byron", "Ada Lovelace"} {
 			ada.Disconnect()

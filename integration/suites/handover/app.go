@@ -127,6 +127,7 @@ func (c *counter) Add(ctx context.Context, n int64) (int64, error) {
 			sum = *total
 			return nil
 		})
+
 		return sum, err
 	})
 }

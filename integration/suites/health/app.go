@@ -106,7 +106,10 @@ var (
 	// Bill does Work for each order.
 	Bill = dataflow.ForEach("bill", Orders, func(context.Context, *dataflow.Turn, string) error { return Work() })
 	// Wait hangs in each turn.
-	Wait = dataflow.ForEach("wait", Orders, func(context.Context, *dataflow.Turn, string) error { hang(); return nil })
+	Wait = dataflow.ForEach("wait", Orders, func(context.Context, *dataflow.Turn, string) error {
+		hang()
+		return nil
+	})
 )
 
 // Order is the data of Buy.

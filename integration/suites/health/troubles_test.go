@@ -52,27 +52,33 @@ func (w *world) log() string {
 
 func run(t *testing.T, c silo.Config, test func(ctx context.Context, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, w := t.Context(), &world{t: t, network: silo.NewNetwork()}
+		ctx := t.Context()
+		w := &world{t: t, network: silo.NewNetwork()}
 		for _, addr := range []string{"a:1", "b:1", "c:1"} {
 			c.Grains, c.Advertise, c.Join, c.Network, c.Logger = Grains(), addr, "a:1", w.network, slog.New(slog.NewTextHandler(w, nil))
 			c.Live.Loopback = true
 			s, err := silo.Start(ctx, c)
 			require.NoError(t, err)
+
 			defer func() {
 				if slices.Contains(w.silos, s) {
 					assert.NoError(t, s.Stop(ctx))
 				}
 			}()
+
 			w.silos = append(w.silos, s)
 		}
+
 		var err error
 		w.Client, err = w.network.Connect(ctx, cluster.Config{Silos: "a:1", Grains: Grains(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
+
 		defer func() {
 			Broken.Store(false)
 			Hangs.Store(false)
 			assert.NoError(t, w.Close())
 		}()
+
 		time.Sleep(5 * time.Second) // the slots move
 		test(ctx, w)
 	})
@@ -96,10 +102,12 @@ func (w *world) troubles() map[string]cluster.Trouble {
 	require.NoError(w.t, err)
 	require.True(w.t, r.Healthy(), r.Problems)
 	require.Len(w.t, r.Warnings, len(r.Troubles))
+
 	all := map[string]cluster.Trouble{}
 	for _, t := range r.Troubles {
 		all[t.Area+" "+t.Name] = t
 	}
+
 	require.Equal(w.t, len(all) > 0, r.Degraded())
 	return all
 }
@@ -108,12 +116,15 @@ func (w *world) troubles() map[string]cluster.Trouble {
 func (w *world) get(path string) (all []string) {
 	w.t.Helper()
 	for _, s := range w.silos {
-		answer, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost"+path, nil)
+		answer := httptest.NewRecorder()
+		r := httptest.NewRequest("GET", "http://localhost"+path, nil)
 		r.RemoteAddr = "127.0.0.1:50000"
 		s.Handler().ServeHTTP(answer, r)
 		require.Equal(w.t, 200, answer.Code, "%s: %s", path, answer.Body)
+
 		all = append(all, answer.Body.String())
 	}
+
 	return all
 }
 
@@ -153,13 +164,16 @@ func (w *world) breakAll(ctx context.Context) {
 	Broken.Store(true)
 	require.NoError(t, Guests.On(w).Add(ctx, 0))
 	require.NoError(t, Tables.On(w).Add(ctx, 0))
+
 	for i := range 6 {
 		require.NoError(t, Orders.At(w, fmt.Sprint(i)).Add(ctx, 1))
 		require.NoError(t, GetShop(w, fmt.Sprint(i)).Open(ctx))
 	}
+
 	for range 2 {
 		require.ErrorContains(t, GetTill(w, "ada").Ring(ctx), Secret)
 	}
+
 	require.NoError(t, SetShopCount(ctx, GetShop(w, "ada"), grains.In(time.Second).Retry(100, time.Second)))
 	require.NoError(t, SetShopCount(ctx, GetShop(w, "bob"), grains.In(time.Second))) // its only try makes a dead letter
 	require.NoError(t, GetShop(w, "ada").Mail(ctx))
@@ -179,9 +193,13 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 		began := time.Now()
 		w.breakAll(ctx)
 		require.Empty(t, w.troubles(), "a failure of a moment is no trouble")
+
 		time.Sleep(45 * time.Second)
 
-		all, metrics, page, log := w.troubles(), w.metrics(), w.page(), w.log()
+		all := w.troubles()
+		metrics := w.metrics()
+		page := w.page()
+		log := w.log()
 		for name, want := range map[string]struct {
 			count int
 			cause string
@@ -204,18 +222,22 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 			if !assert.True(t, shown, "%s is not among %v", name, all) {
 				continue
 			}
+
 			assert.Equal(t, want.count, got.Count, name)
 			assert.Contains(t, got.Cause, want.cause, name)
 			assert.NotEmpty(t, got.Next, name)
+
 			latest := 6 * time.Second
 			if got.Area == "saga" { // after five tries
 				latest = 40 * time.Second
 			}
+
 			assert.WithinRange(t, got.Since, began.Add(-time.Second), began.Add(latest), name)
 			assert.Contains(t, metrics, fmt.Sprintf("martinelli_trouble_seconds{area=%q,name=%q} ", got.Area, got.Name))
 			assert.Contains(t, page, got.Next, name)
 			assert.Regexp(t, fmt.Sprintf(`a trouble lasts.* area="?%s"? name="?%s"? `, got.Area, got.Name), log)
 		}
+
 		assert.Equal(t, []string{"a:1", "b:1", "c:1"}, all["service mailer"].Silos)
 		assert.Equal(t, 1, strings.Count(metrics, `martinelli_saga_runs_stuck{saga="buy"} 1`+"\n"))
 		assert.Equal(t, 3, strings.Count(log, `area=service name=mailer`), "each silo logs it once")
@@ -227,6 +249,7 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 		require.NoError(t, Guests.On(w).Remove(ctx, 0))
 		require.NoError(t, Tables.On(w).Remove(ctx, 0))
 		require.Contains(t, w.troubles(), "dead letter mishaps.Shop.Count", "it waits for an administrator")
+
 		letters, err := w.silos[0].DeadLetters(ctx, silo.DeadLetterQuery{})
 		require.NoError(t, err)
 		require.Len(t, letters.Letters, 1)
@@ -264,7 +287,10 @@ func TestAViewThatNobodyReadsAnyMore(t *testing.T) {
 // silent is a provider whose Ping ignores its context.
 type silent struct{ state.Memory }
 
-func (*silent) Ping(context.Context) error { hang(); return nil }
+func (*silent) Ping(context.Context) error {
+	hang()
+	return nil
+}
 
 func TestFunctionsThatHang(t *testing.T) {
 	run(t, silo.Config{States: &silent{}}, func(ctx context.Context, w *world) {
@@ -276,6 +302,7 @@ func TestFunctionsThatHang(t *testing.T) {
 		require.Contains(t, all["process wait"].What, "after their context has ended")
 		require.Equal(t, "ada", all["process wait"].Cause)
 		require.Contains(t, all["provider states"].Cause, "ignores the end of its context")
+
 		Hangs.Store(false)
 		time.Sleep(2 * time.Second)
 		require.Empty(t, w.troubles())
@@ -284,7 +311,9 @@ func TestFunctionsThatHang(t *testing.T) {
 
 func TestOnlyOperatorsSeeCauses(t *testing.T) {
 	c := withAllWork()
-	c.Secret, c.Live.Keys = "what only the silos of this test know", true
+	c.Secret = "what only the silos of this test know"
+	c.Live.Keys = true
+
 	run(t, c, func(_ context.Context, w *world) {
 		Broken.Store(true)
 		time.Sleep(15 * time.Second)

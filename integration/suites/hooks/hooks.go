@@ -52,6 +52,7 @@ func (s *subject) Arm(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = grains.After(s, time.Second, func(context.Context) error { return s.in("timer") })
 	return errors.Join(err, watcher.Seen(ctx), SetSubjectRemind(ctx, s, grains.In(time.Second)),
 		GetSubject(s, s.Key()).Post(ctx), Pings.At(s, s.Key()).Publish(ctx, 1))

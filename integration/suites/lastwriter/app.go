@@ -148,6 +148,7 @@ func (c *clerk) Write(ctx context.Context, form, place, value string) error {
 		if err := places[place].write(ctx, c, form, value); err != nil {
 			return fmt.Errorf("writing %s: %w", place, err)
 		}
+
 		return c.written.Update(ctx, func(n *int) error {
 			*n++
 			return nil

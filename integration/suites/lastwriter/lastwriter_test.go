@@ -47,6 +47,7 @@ func (o *office) newForms(n int) (forms []string) {
 		forms = append(forms, fmt.Sprint(o.forms))
 		require.NoError(o.t, Records.At(o.eu, fmt.Sprint(o.forms)).Set(o.t.Context(), "old", Record{}))
 	}
+
 	o.eu.Advance(5 * time.Second)
 	return forms
 }
@@ -55,11 +56,13 @@ func (o *office) newForms(n int) (forms []string) {
 func (o *office) converge(forms ...string) (shown []map[string]string) {
 	o.Heal()
 	o.eu.Advance(5 * time.Second)
+
 	for _, form := range forms {
 		values := o.read(o.eu, form)
 		require.Equal(o.t, values, o.read(o.us, form))
 		shown = append(shown, values)
 	}
+
 	return shown
 }
 
@@ -70,6 +73,7 @@ func (o *office) read(p variable.Place, form string) map[string]string {
 		require.NoError(o.t, err)
 		values[name] = value
 	}
+
 	return values
 }
 
@@ -88,16 +92,20 @@ func (s save) run(ctx context.Context, c *graintest.Cluster, form string) error 
 			if slices.Contains(s.places[i+1:], place) {
 				value = fmt.Sprint("~replaced ", i) // it sorts last, so it would win a tie
 			}
+
 			if s.clerks {
 				err = GetClerk(c, fmt.Sprint(form, s.name, i)).Write(ctx, form, place, value)
 			} else {
 				err = places[place].write(ctx, c, form, value)
 			}
+
 			if err != nil {
 				return err
 			}
+
 			time.Sleep(s.pause)
 		}
+
 		return nil
 	})
 }
@@ -110,7 +118,7 @@ func randomSave(r *rand.Rand, name string) save {
 	return s
 }
 
-// explained says whether the saves, made one after another in some order, leave these values.
+// explained reports whether the saves, made one after another in some order, leave these values.
 func explained(saves []save, values map[string]string) bool {
 	// A save can be the last one if all its places show its name. Those places then tell nothing about the others.
 	values, saves = maps.Clone(values), slices.Clone(saves)
@@ -124,11 +132,14 @@ func explained(saves []save, values map[string]string) bool {
 		if last < 0 {
 			return false
 		}
+
 		for _, place := range saves[last].places {
 			delete(values, place)
 		}
+
 		saves = slices.Delete(saves, last, last+1)
 	}
+
 	return true
 }
 
@@ -143,15 +154,19 @@ func TestConcurrentTransactionsWinWhole(t *testing.T) {
 					if i == len(forms)/2 { // from here on, no region hears of the other's transactions
 						o.Cut("us")
 					}
+
 					r := rand.New(rand.NewPCG(uint64(i), 0))
 					var running sync.WaitGroup
 					for j := range 2 + r.IntN(4) {
-						s, c := randomSave(r, fmt.Sprint("save ", j)), []*graintest.Cluster{o.eu, o.us}[j%2]
+						s := randomSave(r, fmt.Sprint("save ", j))
+						c := []*graintest.Cluster{o.eu, o.us}[j%2]
 						saves[i] = append(saves[i], s)
 						running.Go(func() { assert.NoError(o.t, s.run(o.t.Context(), c, form)) })
 					}
+
 					running.Wait()
 				}
+
 				for i, values := range o.converge(forms...) {
 					assert.True(o.t, explained(saves[i], values), "form %d shows %q after %+v", i, values, saves[i])
 				}
@@ -177,6 +192,7 @@ func TestEqualTimestampsHaveOneWinner(t *testing.T) {
 			running.Wait()
 			saves = append(saves, []save{eu, us})
 		}
+
 		for i, values := range o.converge(forms...) {
 			assert.True(o.t, explained(saves[i], values), "form %d shows %q", i, values)
 		}
@@ -186,8 +202,10 @@ func TestEqualTimestampsHaveOneWinner(t *testing.T) {
 // Equal timestamps must not be decided by the values, whose order differs from place to place.
 func TestValuesDecideNoTie(t *testing.T) {
 	inOffice(t, graintest.Config{Silos: 3}, func(o *office) {
-		ctx, form := o.t.Context(), o.newForms(1)[0]
+		ctx := o.t.Context()
+		form := o.newForms(1)[0]
 		o.Cut("us")
+
 		var running sync.WaitGroup
 		for n := range 12 {
 			running.Go(func() {
@@ -201,6 +219,7 @@ func TestValuesDecideNoTie(t *testing.T) {
 				}))
 			})
 		}
+
 		running.Wait()
 		values := o.converge(form)[0]
 		for _, value := range values {
@@ -213,11 +232,14 @@ func TestValuesDecideNoTie(t *testing.T) {
 // A transaction in the other region lies between the two.
 func TestAnOvertakenTransactionWinsWhole(t *testing.T) {
 	inOffice(t, graintest.Config{}, func(o *office) {
-		ctx, forms := o.t.Context(), o.newForms(len(placeNames))
+		ctx := o.t.Context()
+		forms := o.newForms(len(placeNames))
 		o.Cut("us")
+
 		var saves [][]save
 		for i, form := range forms {
-			slow, remote := save{name: "slow", places: placeNames}, save{name: "remote", places: placeNames}
+			slow := save{name: "slow", places: placeNames}
+			remote := save{name: "remote", places: placeNames}
 			fast := save{name: "fast", places: placeNames[i : i+1]}
 			overtake := sync.OnceValue(func() error {
 				time.Sleep(time.Millisecond)
@@ -228,8 +250,10 @@ func TestAnOvertakenTransactionWinsWhole(t *testing.T) {
 			require.NoError(o.t, txn.Atomic(ctx, o.eu, func(ctx context.Context) error {
 				return errors.Join(slow.run(ctx, o.eu, form), overtake())
 			}))
+
 			saves = append(saves, []save{slow, remote, fast})
 		}
+
 		for i, values := range o.converge(forms...) {
 			assert.True(o.t, explained(saves[i], values), "overtaken at %s: %q", placeNames[i], values)
 			assert.Equal(o.t, "slow", values[placeNames[i]], "in its region, the later commit wins")
@@ -240,16 +264,20 @@ func TestAnOvertakenTransactionWinsWhole(t *testing.T) {
 // A removal is a write like any other.
 func TestRemovalsWinWithTheirTransaction(t *testing.T) {
 	inOffice(t, graintest.Config{}, func(o *office) {
-		ctx, form := o.t.Context(), o.newForms(1)[0]
+		ctx := o.t.Context()
+		form := o.newForms(1)[0]
 		o.Cut("us")
+
 		require.NoError(o.t, txn.Atomic(ctx, o.eu, func(in context.Context) error {
 			fields := Fields.At(o.eu, form)
 			err := errors.Join(fields.Set(in, "a", "eu"), fields.Remove(in, "a"), fields.Remove(in, "b"), fields.Set(in, "b", "eu"))
 			time.Sleep(time.Millisecond)
 			err = errors.Join(err, save{name: "us", places: []string{"key a", "key b", "title"}}.run(ctx, o.us, form))
 			time.Sleep(time.Millisecond)
+
 			return errors.Join(err, Titles.At(o.eu, form).Set(in, "eu"))
 		}))
+
 		values := o.converge(form)[0]
 		require.Equal(o.t, []string{"", "eu", "eu"}, []string{values["key a"], values["key b"], values["title"]})
 	})
@@ -258,7 +286,9 @@ func TestRemovalsWinWithTheirTransaction(t *testing.T) {
 // A change names the earlier changes of its transaction by their bytes, which a new timestamp alters.
 func TestATransactionRemovesWhatItHasAddedBesideARegister(t *testing.T) {
 	inOffice(t, graintest.Config{}, func(o *office) {
-		ctx, sheet := o.t.Context(), Sheets.At(o.eu, "form")
+		ctx := o.t.Context()
+		sheet := Sheets.At(o.eu, "form")
+
 		changes := []func(s *Sheet, as *crdt.Minter) (*Sheet, error){
 			func(s *Sheet, as *crdt.Minter) (*Sheet, error) {
 				return &Sheet{Name: s.Name.Set(crdt.DraftTime, as.Actor, "name"), Labels: s.Labels.Add(as, "first", "kept")}, nil
@@ -278,6 +308,7 @@ func TestATransactionRemovesWhatItHasAddedBesideARegister(t *testing.T) {
 			}
 			return err
 		}))
+
 		o.converge("form")
 		s, err := Sheets.At(o.us, "form").Value(ctx)
 		require.NoError(o.t, err)

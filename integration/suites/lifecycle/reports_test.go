@@ -115,6 +115,7 @@ func TestAFailedFanOutLeavesNothingForTheNextTransaction(t *testing.T) {
 				return deposit(ctx, self, nil)
 			}))
 		}
+
 		for i := range 4 {
 			require.Equal(t, 20, f.balance(fmt.Sprint(i)))
 		}

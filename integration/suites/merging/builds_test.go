@@ -24,15 +24,18 @@ func TestBuildsUpdateOnlyTheFieldsThatTheyKnow(t *testing.T) {
 		require.NoError(t, bob.Hold(c.ctx, tasks))
 		require.NoError(t, tasks.Update(c.ctx, "t", func(t *later.Task) { *t = later.Task{Owner: "ada", Name: "renamed", Notes: "added"} }))
 		c.push(bob)
+
 		c.update(c, func(task *Task) {
 			require.Equal(t, "renamed", task.Title)
 			require.NotZero(t, task.Unknown.Len())
 			*task = Task{Owner: "ada", Title: task.Title, Hours: task.Hours + 1, Done: true} // this drops the Unknown
 		})
+
 		c.push()
 		got, _, err := tasks.Get(c.ctx, "t")
 		require.NoError(t, err)
 		require.Equal(t, later.Task{Owner: "ada", Name: "renamed", Notes: "added", Done: true}, got)
+
 		old, _, err := board(c).Get(c.ctx, "t")
 		require.NoError(t, err)
 		require.EqualValues(t, 3, old.Hours)
@@ -41,11 +44,13 @@ func TestBuildsUpdateOnlyTheFieldsThatTheyKnow(t *testing.T) {
 
 func TestAnUpdateReachesAKeyOfAnotherBuild(t *testing.T) {
 	inTeam(t, graintest.Config{}, func(t *testing.T, c *team) {
-		bob, slot := c.DeviceWith("bob", edge.Config{Grains: later.Shared()}), later.Slot{Day: "Monday", Hour: 9}
+		bob := c.DeviceWith("bob", edge.Config{Grains: later.Shared()})
+		slot := later.Slot{Day: "Monday", Hour: 9}
 		require.NoError(t, bob.Hold(c.ctx, later.Slots.On(bob)))
 		require.NoError(t, later.Slots.On(bob).Set(c.ctx, slot, later.Task{Owner: "bob"}))
 		c.push(bob)
 		require.NoError(t, Slots.On(c).Update(c.ctx, Slot{Day: "Monday"}, finish))
+
 		c.push()
 		require.Equal(t, map[later.Slot]later.Task{slot: {Owner: "bob", Done: true}}, maps.Collect(must(later.Slots.On(bob).All(c.ctx))))
 	})

@@ -53,6 +53,7 @@ func (c *team) offline(principal string, config edge.Config) *graintest.Device {
 	if config.Friends != nil {
 		require.NoError(c.t, d.Share(c.ctx, board(d)))
 	}
+
 	d.Disconnect()
 	return d
 }
@@ -95,10 +96,15 @@ func finish(t *Task) { t.Done = true }
 
 func TestOfflineEditsOfDifferentFieldsSurvive(t *testing.T) {
 	inTeam(t, graintest.Config{Silos: 4}, func(t *testing.T, c *team) {
-		ada, bob := c.offline("ada", edge.Config{}), c.offline("bob", edge.Config{})
+		ada := c.offline("ada", edge.Config{})
+		bob := c.offline("bob", edge.Config{})
 		due := time.Date(2030, 5, 1, 12, 0, 0, 0, time.UTC)
 		c.update(ada, retitle("Ada's"))
-		c.update(bob, func(t *Task) { t.Due, t.Hours = due.In(time.FixedZone("east", 3600)), 1 })
+		c.update(bob, func(t *Task) {
+			t.Due = due.In(time.FixedZone("east", 3600))
+			t.Hours = 1
+		})
+
 		c.Advance(time.Second)
 		c.update(ada, func(t *Task) { t.Hours = 2 })
 		c.update(c, finish) // the client has no replica
@@ -111,9 +117,11 @@ func TestOfflineEditsOfDifferentFieldsSurvive(t *testing.T) {
 		for _, p := range []variable.Place{c, bob} {
 			require.Equal(t, []entry{{Key: "t", Value: want}}, must(query.At(p, Tasks, "board").Page(c.ctx, query.Where(Title.Eq("Ada's")))).Items)
 		}
+
 		for i := range 4 {
 			c.Kill(i)
 		}
+
 		c.UpgradeWith(graintest.Config{Grains: Grains()}, 0, 1, 2, 3)
 		c.shows(want)
 	})
@@ -127,6 +135,7 @@ func TestAWatcherSeesWholeRecords(t *testing.T) {
 				c.update(c, finish)
 				continue
 			}
+
 			require.Equal(t, []entry{{Key: "t", Value: first}}, change.Removed)
 			require.Equal(t, []entry{{Key: "t", Value: Task{Owner: "ada", Title: "first", Done: true}}}, change.Added)
 			break
@@ -139,14 +148,24 @@ func TestZeroAndNilAreWrittenLikeOtherValues(t *testing.T) {
 		full := Task{Owner: "ada", Title: "x", Done: true, Due: time.Unix(5, 0).UTC(), Points: new(int64(3)), Tags: []string{"b", "a"},
 			Place: Place{"Rome", "Via Appia"}, Hours: 1.5, Labels: map[string]string{"a": "1", "b": "2", "c": "3"}}
 		require.NoError(t, board(c).Set(c.ctx, "t", full))
-		c.update(c, func(t *Task) { *t.Points, t.Tags[0], t.Place.Street = 0, "c", "" })
-		full.Points, full.Tags, full.Place = new(int64(0)), []string{"c", "a"}, Place{City: "Rome"}
-		ada, bob := c.offline("ada", edge.Config{}), c.offline("bob", edge.Config{})
+
+		c.update(c, func(t *Task) {
+			*t.Points = 0
+			t.Tags[0] = "c"
+			t.Place.Street = ""
+		})
+
+		full.Points = new(int64(0))
+		full.Tags = []string{"c", "a"}
+		full.Place = Place{City: "Rome"}
+		ada := c.offline("ada", edge.Config{})
+		bob := c.offline("bob", edge.Config{})
 		c.shows(full, ada)
 
 		c.update(ada, func(t *Task) { *t = Task{Owner: "ada"} })
 		c.update(bob, func(t *Task) { *t = full })
 		require.Zero(t, bob.Status().Pending, "nothing differs")
+
 		c.push(ada, bob)
 		c.shows(Task{Owner: "ada"}, ada, bob, c.offline("carol", edge.Config{}))
 	})
@@ -154,7 +173,8 @@ func TestZeroAndNilAreWrittenLikeOtherValues(t *testing.T) {
 
 func TestAnUpdateDoesNotReviveOrReachAnotherRecord(t *testing.T) {
 	inTeam(t, graintest.Config{}, func(t *testing.T, c *team) {
-		ada, bob := c.offline("ada", edge.Config{}), c.offline("bob", edge.Config{})
+		ada := c.offline("ada", edge.Config{})
+		bob := c.offline("bob", edge.Config{})
 		require.NoError(t, board(c).Remove(c.ctx, "t"))
 		require.ErrorIs(t, board(c).Update(c.ctx, "t", finish), variable.ErrNoRecord)
 		c.Advance(time.Second)
@@ -191,6 +211,7 @@ func TestUpdatesOfADeviceWithAWrongClock(t *testing.T) {
 				off = by
 				ada.Restart()
 				require.NoError(t, board(ada).Set(c.ctx, "t", Task{Owner: "ada"}))
+
 				c.update(ada, retitle("one"))
 				require.NoError(t, ada.Group(c.ctx, func(ctx context.Context) error {
 					return errors.Join(board(ada).Set(ctx, "u", first), board(ada).Update(ctx, "u", finish), board(ada).Update(ctx, "t", retitle("two")))
@@ -198,6 +219,7 @@ func TestUpdatesOfADeviceWithAWrongClock(t *testing.T) {
 				c.push(ada)
 				c.shows(Task{Owner: "ada", Title: "two"}, ada)
 				require.True(t, maps.Collect(must(board(c).All(c.ctx)))["u"].Done)
+
 				c.update(c, retitle("three"))
 				c.push()
 				c.shows(Task{Owner: "ada", Title: "three"}, ada)
@@ -212,13 +234,16 @@ func TestUpdatesInTransactions(t *testing.T) {
 		require.ErrorIs(t, txn.Atomic(c.ctx, c, func(ctx context.Context) error {
 			return errors.Join(board(c).Update(ctx, "t", finish), abort)
 		}), abort)
+
 		c.shows(first)
 
 		// Each transaction adds to what the one before has written, and the first creates the record that it updates.
 		add := func(t *Task) { t.Hours++ }
 		require.NoError(t, txn.Atomic(c.ctx, c, func(ctx context.Context) error {
-			return errors.Join(board(c).Remove(ctx, "t"), board(c).Set(ctx, "t", Task{Owner: "bob"}), board(c).Update(ctx, "t", add), board(c).Update(ctx, "t", add))
+			return errors.Join(board(c).Remove(ctx, "t"), board(c).Set(ctx, "t", Task{Owner: "bob"}),
+				board(c).Update(ctx, "t", add), board(c).Update(ctx, "t", add))
 		}))
+
 		done := make(chan error)
 		for i := range 6 {
 			go func() {
@@ -226,9 +251,11 @@ func TestUpdatesInTransactions(t *testing.T) {
 				done <- txn.Atomic(c.ctx, s, func(ctx context.Context) error { return board(s).Update(txn.Validate(ctx), "t", add) })
 			}()
 		}
+
 		for range 6 {
 			require.NoError(t, <-done)
 		}
+
 		c.push()
 		c.shows(Task{Owner: "bob", Hours: 8}, c.Silo(1), c.Silo(2))
 	})
@@ -242,6 +269,7 @@ func TestATransactionUpdatesTheRecordOfItsCommit(t *testing.T) {
 			}))
 			c.push()
 		}
+
 		updateAround(func(ctx context.Context) error { return board(c).Set(ctx, "t", Task{Owner: "bob"}) })
 		c.shows(Task{Owner: "bob", Done: true})
 		require.NoError(t, board(c).Set(c.ctx, "t", first))
@@ -261,10 +289,12 @@ func TestAFriendsUpdateWaitsForItsRecord(t *testing.T) {
 		c.update(bob, finish)
 		c.update(ada, retitle("newer"))
 		c.Advance(5 * time.Second)
+
 		want := Task{Owner: "ada", Title: "newer", Done: true}
 		for _, d := range []*graintest.Device{ada, bob} {
 			require.Equal(t, map[string]Task{"t": want}, maps.Collect(must(board(d).All(c.ctx))))
 		}
+
 		part()
 		c.push(bob, ada)
 		c.shows(want, ada, bob)
@@ -274,16 +304,19 @@ func TestAFriendsUpdateWaitsForItsRecord(t *testing.T) {
 func TestRegionsMergeByField(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r, ctx := graintest.StartRegions(t, graintest.Config{Grains: Grains()}, "eu", "us"), t.Context()
+		r := graintest.StartRegions(t, graintest.Config{Grains: Grains()}, "eu", "us")
+		ctx := t.Context()
 		eu, us := r.Region("eu"), r.Region("us")
 		require.NoError(t, errors.Join(Global.On(eu).Set(ctx, "t", first), Global.On(eu).Set(ctx, "gone", first)))
 		eu.Advance(5 * time.Second)
 		r.Cut("eu")
 		require.NoError(t, errors.Join(Global.On(eu).Update(ctx, "t", retitle("eu")), Global.On(eu).Remove(ctx, "gone")))
+
 		eu.Advance(time.Second)
 		require.NoError(t, errors.Join(Global.On(us).Update(ctx, "t", finish), Global.On(us).Update(ctx, "gone", finish)))
 		r.Heal()
 		eu.Advance(10 * time.Second)
+
 		for _, c := range []*graintest.Cluster{eu, us} {
 			require.Equal(t, map[string]Task{"t": {Owner: "ada", Title: "eu", Done: true}}, maps.Collect(must(Global.On(c).All(ctx))))
 		}
@@ -315,8 +348,10 @@ func TestARecordMayOutgrowAMessage(t *testing.T) {
 		c.Settle()
 		c.push(ada)
 		require.ErrorIs(t, board(c).Update(c.ctx, "t", finish), grains.ErrTooLarge, "only a replica or a device can read it")
+
 		c.update(ada, finish)
 		c.Advance(time.Minute)
+
 		for _, p := range []variable.Place{ada, c.offline("bob", edge.Config{}), c.Silo(2)} {
 			got, _, err := board(p).Get(c.ctx, "t")
 			require.NoError(t, err)

@@ -27,20 +27,25 @@ import (
 func TestUpdatesSurviveABackup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, root, quiet := t.Context(), t.TempDir(), slog.New(slog.DiscardHandler)
+		ctx := t.Context()
+		root := t.TempDir()
+		quiet := slog.New(slog.DiscardHandler)
 		config := silo.Config{Grains: Grains(), DataDir: filepath.Join(root, "data"), Network: silo.NewNetwork(), Advertise: "a:1", Logger: quiet}
 		s := must(silo.Start(ctx, config))
 		require.NoError(t, errors.Join(board(s).Set(ctx, "t", first), board(s).Update(ctx, "t", retitle("saved"))))
 		require.NoError(t, txn.Atomic(ctx, s, func(ctx context.Context) error { return board(s).Update(ctx, "t", finish) }))
+
 		operator := must(cluster.Operate(ctx, cluster.Config{Silos: "a:1", Listen: "operator:1", Network: config.Network.Messages, Logger: quiet}, ""))
 		must(operator.Backup(ctx, filepath.Join(root, "backup"), cluster.BackupOptions{}))
 		operator.Close()
 		require.NoError(t, s.Stop(ctx))
 
-		config.DataDir, config.Network = filepath.Join(root, "restored"), silo.NewNetwork()
+		config.DataDir = filepath.Join(root, "restored")
+		config.Network = silo.NewNetwork()
 		must(cluster.RestoreBackup(filepath.Join(root, "backup"), config.DataDir))
 		s = must(silo.Start(ctx, config))
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
+
 		require.NoError(t, board(s).Update(ctx, "t", func(t *Task) { t.Hours = 1 }))
 		require.Equal(t, map[string]Task{"t": {Owner: "ada", Title: "saved", Done: true, Hours: 1}}, maps.Collect(must(board(s).All(ctx))))
 	})
@@ -53,6 +58,7 @@ func TestAnUpdateDoesNotUndoAnErasure(t *testing.T) {
 		c.update(ada, finish)
 		done := must(must(c.Operator().Data(c.ctx)).Erase(c.ctx, []cluster.EraseKey{{Kind: "tasks", Key: "board"}}, cluster.EraseOptions{}))
 		require.True(t, done.Erased)
+
 		c.push(ada)
 		require.ErrorIs(t, ada.Refused()[0], variable.ErrDeleted)
 		require.Empty(t, slices.Collect(must(dataflow.On(c, Lines).All(c.ctx))))
@@ -68,9 +74,11 @@ func TestTriggersAndMovesFollowUpdates(t *testing.T) {
 			seen.Store(&task)
 			return err
 		})
+
 		back := dataflow.Move("back", Moved, Old, func(e entry) entry { return e })
 		kinds := slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Name() == Move.Kind().Name() })
-		c, ctx := graintest.Start(t, 1, append(kinds, trigger.Kind(), back.Kind())), t.Context()
+		c := graintest.Start(t, 1, append(kinds, trigger.Kind(), back.Kind()))
+		ctx := t.Context()
 		follow := func(want Task) {
 			t.Helper()
 			c.Advance(10 * time.Second)
@@ -78,6 +86,7 @@ func TestTriggersAndMovesFollowUpdates(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []Task{want, want}, []Task{moved, *seen.Load()})
 		}
+
 		require.NoError(t, Moved.On(c).Set(ctx, "t", first))
 		follow(first)
 		require.NoError(t, Moved.On(c).Update(ctx, "t", finish))
@@ -86,6 +95,7 @@ func TestTriggersAndMovesFollowUpdates(t *testing.T) {
 		c.Restart(0)
 		c.Settle()
 		require.NoError(t, Moved.On(c).Update(ctx, "t", retitle("again")))
+
 		follow(Task{Owner: "ada", Title: "again", Done: true})
 		require.NoError(t, Moved.On(c).Remove(ctx, "t"))
 		follow(Task{})

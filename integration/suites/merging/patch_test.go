@@ -73,8 +73,14 @@ func TestATransactionUpdatesWhatEarlierCommitsHaveLeft(t *testing.T) {
 					require.NoError(t, update(later, retitle("second")), key)
 					c.Advance(3 * time.Second)
 
-					require.NoError(t, update(earlier, func(t *Task) { t.Done = true; t.Hours++ }))
-					require.NoError(t, update(later, func(t *Task) { t.Done = false; t.Hours++ }))
+					require.NoError(t, update(earlier, func(t *Task) {
+						t.Done = true
+						t.Hours++
+					}))
+					require.NoError(t, update(later, func(t *Task) {
+						t.Done = false
+						t.Hours++
+					}))
 					require.Equal(t, Task{Owner: "ada", Title: "second", Hours: 2}, c.settled(key), key)
 
 					require.NoError(t, txn.Atomic(c.ctx, earlier, func(ctx context.Context) error { return board(earlier).Remove(ctx, key) }))

@@ -40,14 +40,17 @@ func TestARedoneSetKeepsItsAcceptedUpdates(t *testing.T) {
 				off = device.ahead
 				ada.Restart()
 				require.NoError(t, board(ada).Set(c.ctx, "t", Task{Owner: "ada", Title: "new"}))
+
 				c.update(ada, finish)
 				c.push(ada)
 				c.shows(first, ada)
 				require.Len(t, ada.Refused(), 1)
+
 				if device.releases {
 					ada.Release(board(ada))
 					c.push()
 				}
+
 				allowed.Store(true)
 				require.NoError(t, ada.Redo(c.ctx, ada.Refused()...))
 				c.push(ada)
@@ -66,6 +69,7 @@ func TestASetIsRedoneWithoutTheRightToRead(t *testing.T) {
 		allowed.Store(true)
 		require.Len(t, ada.Refused(), 1)
 		require.NoError(t, ada.Redo(c.ctx, ada.Refused()...))
+
 		c.push(ada)
 		c.shows(Task{Owner: "ada"})
 	})
@@ -82,11 +86,13 @@ func TestARedoneSetLeavesOutWhatNoRuleHasAllowedAFriend(t *testing.T) {
 		part()
 		c.update(bob, func(t *Task) { t.Owner = "bob" })
 		require.NoError(t, board(bob).Set(c.ctx, "u", first))
+
 		c.push(ada)
 		ada.Disconnect()
 		part = must(ada.Pipe(bob.Node))
 		c.Advance(5 * time.Second)
 		require.Contains(t, maps.Collect(must(board(ada).All(c.ctx))), "u", "Bob's changes have arrived")
+
 		part()
 		allowed.Store(true)
 		require.NoError(t, ada.Redo(c.ctx, ada.Refused()...))
@@ -101,6 +107,7 @@ func TestAnUpdateIsRedoneWithoutItsRefusedRecord(t *testing.T) {
 		rules.Read(Tasks, rules.SignedIn),
 		rules.Write(Tasks, func(context.Context, rules.Request[string]) (bool, error) { return allowed.Load(), nil }),
 	}}
+
 	inTeam(t, config, func(t *testing.T, c *team) {
 		ada := c.offline("ada", edge.Config{})
 		require.NoError(t, board(ada).Set(c.ctx, "t", Task{Owner: "ada", Title: "new"}))
@@ -109,6 +116,7 @@ func TestAnUpdateIsRedoneWithoutItsRefusedRecord(t *testing.T) {
 		allowed.Store(true)
 		ada.Dismiss(ada.Refused()[0])
 		require.NoError(t, ada.Redo(c.ctx, ada.Refused()...))
+
 		c.push(ada)
 		c.shows(Task{Owner: "ada", Title: "first", Done: true}, ada)
 	})
@@ -118,7 +126,10 @@ func TestARefusalShowsTheUpdatedRecord(t *testing.T) {
 	inTeam(t, boardRules(), func(t *testing.T, c *team) {
 		require.NoError(t, board(c.Silo(0)).Set(c.ctx, "u", first))
 		bob := c.offline("bob", edge.Config{})
-		c.update(bob, func(t *Task) { t.Title, t.Done = "", true })
+		c.update(bob, func(t *Task) {
+			t.Title = ""
+			t.Done = true
+		})
 		c.push(bob)
 		wrote := func() map[string]Task { return maps.Collect(must(board(bob.Refused()[0]).All(c.ctx))) }
 		require.Equal(t, map[string]Task{"t": {Owner: "ada", Done: true}}, wrote())

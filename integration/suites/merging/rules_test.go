@@ -47,6 +47,7 @@ func (c *team) refusal(d *graintest.Device) *edge.Refusal {
 	all := d.Refused()
 	require.Len(c.t, all, 1)
 	require.ErrorIs(c.t, all[0], grains.ErrDenied)
+
 	d.Dismiss(all...)
 	d.Disconnect()
 	return all[0]
@@ -54,10 +55,14 @@ func (c *team) refusal(d *graintest.Device) *edge.Refusal {
 
 func TestEachChangedFieldNeedsARule(t *testing.T) {
 	inTeam(t, boardRules(), func(t *testing.T, c *team) {
-		ada, bob := c.offline("ada", edge.Config{}), c.offline("bob", edge.Config{})
+		ada := c.offline("ada", edge.Config{})
+		bob := c.offline("bob", edge.Config{})
 		c.update(bob, finish)
 		require.Contains(t, c.refusal(bob).Reason, "requires rules.Update")
-		c.update(ada, func(t *Task) { t.Title, t.Owner = "mine", "eve" })
+		c.update(ada, func(t *Task) {
+			t.Title = "mine"
+			t.Owner = "eve"
+		})
 		require.Contains(t, c.refusal(ada).Reason, "field Owner")
 		c.update(ada, retitle(""))
 		require.Contains(t, c.refusal(ada).Reason, "a task needs a title")
@@ -68,13 +73,17 @@ func TestEachChangedFieldNeedsARule(t *testing.T) {
 		c.shows(first, ada, bob)
 
 		c.update(ada, finish) // titled is not asked
-		c.update(ada, func(t *Task) { t.Title, t.Done = "both", false })
+		c.update(ada, func(t *Task) {
+			t.Title = "both"
+			t.Done = false
+		})
 		require.NoError(t, board(bob).Set(c.ctx, "u", first))
 		c.push(ada, bob)
 		require.Empty(t, append(ada.Refused(), bob.Refused()...))
 		c.shows(Task{Owner: "ada", Title: "both"}, ada, bob)
 
-		atSilos, session := variable.WithLevel(c.ctx, variable.All), must(ada.Online(c.ctx))
+		atSilos := variable.WithLevel(c.ctx, variable.All)
+		session := must(ada.Online(c.ctx))
 		steal := func(t *Task) { t.Owner = "eve" }
 		require.ErrorIs(t, board(ada).Update(atSilos, "t", steal), grains.ErrDenied)
 		require.ErrorIs(t, txn.Atomic(c.ctx, session, func(ctx context.Context) error { return board(session).Update(ctx, "t", steal) }), grains.ErrDenied)
@@ -89,10 +98,12 @@ func TestEachChangedFieldNeedsARule(t *testing.T) {
 func (c *team) forged(change func(*crdt.RegisterMapUpdate[string])) []byte {
 	var state []byte
 	require.NoError(c.t, wire.Of(c.Silo(0)).Read(c.ctx, board(c).ID(), func(o wire.Object) { state = o.State() }))
-	verbatim, key := crdt.StringCodec[string](), string(codecString.Append(nil, "t"))
+	verbatim := crdt.StringCodec[string]()
+	key := string(codecString.Append(nil, "t"))
 	id, _ := must(crdt.MergingMapCodec(verbatim, verbatim).Decode(state)).Record(key)
 	u := crdt.RegisterMapUpdate[string]{Key: key, Record: id, Fields: crdt.PickFields(codecTask.Append(nil, Task{Title: "forged"}), []uint32{2})}
 	change(&u)
+
 	return crdt.AppendRegisterMapOp(nil, crdt.RegisterMapOp[string, string]{Update: []crdt.RegisterMapUpdate[string]{u}}, verbatim, verbatim)
 }
 
@@ -145,6 +156,7 @@ func TestARefusedRecordAndItsUpdateAreRedone(t *testing.T) {
 		c.shows(first, ada)
 		allowed = true
 		require.NoError(t, ada.Redo(c.ctx, ada.Refused()...))
+
 		c.push(ada)
 		c.shows(Task{Owner: "ada", Title: "new", Done: true}, ada)
 	})
@@ -152,10 +164,12 @@ func TestARefusedRecordAndItsUpdateAreRedone(t *testing.T) {
 
 func TestWrongRulesAreRefusedAtTheStart(t *testing.T) {
 	t.Parallel()
+
 	kinds := map[string]wire.Kind{}
 	for _, k := range Grains() {
 		kinds[k.Name()] = k
 	}
+
 	for reason, r := range map[string]rules.Rule{
 		`no field "title"`:                 rules.Update(Tasks, rules.Anybody, []string{"title"}),
 		"lists no field":                   rules.Update(Tasks, rules.Anybody, nil),

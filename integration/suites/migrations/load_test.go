@@ -66,12 +66,14 @@ const shortPause = 100 * time.Millisecond
 func newLoad(t *testing.T, fresh time.Duration) *load {
 	l := &load{t: t, fresh: fresh, end: make(chan struct{})}
 	l.pause.Store(int64(shortPause))
+
 	for i := range uint64(boards) {
 		l.workers = append(l.workers, &boardWorker{
 			load: l, model: model{board.NewBoard(), map[string]task{}}, key: fmt.Sprint("board-", i),
 			random: rand.New(rand.NewPCG(i, i)), turn: make(chan struct{}, 1),
 		})
 	}
+
 	return l
 }
 
@@ -80,6 +82,7 @@ func (l *load) start() (stop func()) {
 	for _, one := range l.workers {
 		l.running.Go(one.run)
 	}
+
 	return sync.OnceFunc(func() {
 		close(l.end)
 		l.running.Wait()
@@ -101,13 +104,16 @@ func (l *load) more(rounds int64) {
 	for _, one := range l.workers {
 		goals = append(goals, one.rounds.Load()+rounds)
 	}
+
 	look := time.NewTicker(time.Duration(l.pause.Load()) / 2)
 	defer look.Stop()
+
 	for i, one := range l.workers {
 		for one.rounds.Load() < goals[i] && !l.t.Failed() {
 			<-look.C
 		}
 	}
+
 	if l.t.Failed() {
 		l.t.FailNow()
 	}
@@ -119,6 +125,7 @@ func (l *boardWorker) run() {
 		l.round()
 		<-l.turn
 		l.rounds.Add(1)
+
 		select {
 		case <-time.After(time.Duration(l.pause.Load())):
 		case <-l.end:
@@ -134,6 +141,7 @@ func (l *boardWorker) round() {
 	if writer.caller != nil {
 		task = l.plan(writer)
 	}
+
 	for _, reader := range l.users {
 		if task != "" && reader.caller != nil {
 			l.ask(reader, task)
@@ -146,12 +154,14 @@ func (l *boardWorker) round() {
 func (l *boardWorker) call(u *user, what string, do func(context.Context) error) (ok bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), l.fresh)
 	defer cancel()
+
 	l.calls.Add(1)
 	err := do(ctx)
 	if err != nil {
 		l.failed.Add(1)
 		l.t.Errorf("%s, round %d: %v fails to %s: %v", l.key, l.rounds.Load(), u, what, err)
 	}
+
 	return err == nil
 }
 
@@ -177,7 +187,8 @@ func (l *boardWorker) write(u *user) {
 		l.Done[oldest.Title] = cardOf(u.Version(), oldest).Points
 	}
 
-	name, note := l.oneOf("top", "side"), board.Note{Text: "see " + card.Title, Color: l.oneOf("", "red", "green")}
+	name := l.oneOf("top", "side")
+	note := board.Note{Text: "see " + card.Title, Color: l.oneOf("", "red", "green")}
 	change("change a note", func(ctx context.Context) error { return u.Annotate(ctx, u.place, l.key, name, note) })
 	if note.Color == "" || u.Version() < 2 {
 		note.Color = l.Notes[name].Color
@@ -197,17 +208,21 @@ func (l *boardWorker) plan(u *user) string {
 	if n == mostTasks {
 		n = l.random.IntN(busyTasks)
 	}
+
 	key := fmt.Sprint(l.key, "/", n)
 	t := l.tasks[key]
 	t.rank, t.assignee = l.random.Int64N(10), l.oneOf("Ann", "Bob")+" "+l.oneOf("Lee", "van Dam")
+
 	var work []int64
 	for range eventsEach {
 		work = append(work, 1+l.random.Int64N(60))
 	}
+
 	l.call(u, "plan a task", func(ctx context.Context) error { return u.Plan(ctx, u.caller, key, l.key, t.rank, t.assignee) })
 	l.call(u, "log work", func(ctx context.Context) error { return u.Log(ctx, u.caller, key, work) })
 	t.work = append(t.work, work...)
 	l.tasks[key] = t
+
 	return key
 }
 
@@ -219,6 +234,7 @@ func (l *boardWorker) ask(u *user, key string) (got board.Task) {
 	}) {
 		assert.Equal(l.t, l.tasks[key].answer(got.Rounded), got, "%v asks task %s", u, key)
 	}
+
 	return got
 }
 
@@ -228,6 +244,7 @@ func (l *boardWorker) look(u *user) {
 	if u.blind {
 		return
 	}
+
 	await(l, u, "read the view", l.model.load(u.Version()), func(ctx context.Context) (map[string]int64, error) { return u.Load(ctx, u.place, l.key) })
 	if u.caller != nil {
 		await(l, u, "read the query", l.queue(u.Version()), func(ctx context.Context) ([]string, error) { return u.Queue(ctx, u.place, l.key) })
@@ -245,11 +262,13 @@ func await[T any](l *boardWorker, u *user, what string, want T, read func(contex
 		}) || reflect.DeepEqual(want, got) {
 			return
 		}
+
 		if time.Since(began) > l.fresh {
 			l.stale.Add(1)
 			assert.Equal(l.t, want, got, "%s, round %d: %v has tried for %v to %s", l.key, l.rounds.Load(), u, l.fresh, what)
 			return
 		}
+
 		<-time.After(pause)
 	}
 }

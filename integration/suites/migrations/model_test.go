@@ -28,6 +28,7 @@ func cardOf(version int, c board.Card) board.Card {
 	if version < 2 {
 		c.Points = 0
 	}
+
 	return c
 }
 
@@ -37,14 +38,17 @@ func (m *model) shownBy(version int) board.Board {
 	for title, c := range m.Cards {
 		b.Cards[title] = cardOf(version, c)
 	}
+
 	if version < 2 {
 		for title := range b.Done {
 			b.Done[title] = 0
 		}
+
 		for name, n := range b.Notes {
 			b.Notes[name] = board.Note{Text: n.Text}
 		}
 	}
+
 	return b
 }
 
@@ -55,6 +59,7 @@ func (m *model) load(version int) map[string]int64 {
 		c = cardOf(version, c)
 		load[c.Owner] += 1 + c.Points + c.Due
 	}
+
 	return load
 }
 
@@ -62,16 +67,20 @@ func (m *model) load(version int) map[string]int64 {
 func (m *model) queue(version int) (keys []string) {
 	above, order := int64(0), int64(1)
 	if version >= 2 {
-		above, order = 2, -1
+		above = 2
+		order = -1
 	}
+
 	for key, t := range m.tasks {
 		if t.rank > above {
 			keys = append(keys, key)
 		}
 	}
+
 	slices.SortFunc(keys, func(a, b string) int {
 		return cmp.Or(cmp.Compare(order*m.tasks[a].rank, order*m.tasks[b].rank), cmp.Compare(a, b))
 	})
+
 	return keys
 }
 
@@ -84,5 +93,6 @@ func (t task) answer(rounded bool) board.Task {
 		}
 		a.Minutes += minutes
 	}
+
 	return a
 }

@@ -55,7 +55,9 @@ func (p *processes) kill() {
 		if s == nil {
 			continue
 		}
-		if s.Kill(); p.t.Failed() {
+
+		s.Kill()
+		if p.t.Failed() {
 			p.t.Logf("silo %d:\n%s", i, s.Log())
 		}
 	}
@@ -65,10 +67,12 @@ func (p *processes) read(ctx context.Context, i int, key string) (b board.Board,
 	if err := p.running[i].Tell(key); err != nil {
 		return b, err
 	}
+
 	line, err := p.running[i].Hear(ctx, time.Minute)
 	if err != nil {
 		return b, err
 	}
+
 	err = json.Unmarshal([]byte(line), &b)
 	return b, err
 }
@@ -103,26 +107,32 @@ func serve(version, addr, join, edges, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	s, err := silo.Start(ctx, silo.Config{Grains: builds[n].Grains(), Listen: addr, Join: join, DataDir: dir})
 	if err != nil {
 		return err
 	}
+
 	port, err := net.Listen("tcp", edges)
 	if err != nil {
 		return err
 	}
+
 	go func() {
 		log.Fatal(http.Serve(port, s.Edges(func(*http.Request) (string, error) { return "ann", nil })))
 	}()
 	go func() { log.Fatal(<-s.Failed()) }()
 	fmt.Println("serving")
+
 	for keys := bufio.NewScanner(os.Stdin); keys.Scan(); {
 		b, err := builds[n].Read(ctx, s, keys.Text())
 		if err := errors.Join(err, json.NewEncoder(os.Stdout).Encode(b)); err != nil {
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, child.StopWithin*2/3)
 	defer cancel()
+
 	return s.Stop(ctx)
 }

@@ -34,6 +34,7 @@ func TestAnHourOfMixedBuilds(t *testing.T) {
 			for began := time.Now(); time.Since(began) < *mixedTime/2; {
 				d.more(1)
 			}
+
 			d.pause.Store(int64(shortPause))
 			time.Sleep(longPause) // the next step is under full load again
 		})
@@ -58,10 +59,12 @@ func newSimulation(t *testing.T) *simulation {
 	for i := range silos {
 		s.addrs, s.disks[i] = append(s.addrs, fmt.Sprintf("silo-%d:7000", i)), silo.NewMemory()
 	}
+
 	t.Cleanup(func() {
 		s.watchers.Wait()
 		dead, cancel := context.WithCancel(context.Background())
 		cancel()
+
 		for i, addr := range s.addrs {
 			s.network.Kill(addr)
 			if one := s.running[i].Swap(nil); one != nil {
@@ -69,20 +72,24 @@ func newSimulation(t *testing.T) *simulation {
 			}
 		}
 	})
+
 	return s
 }
 
 func (s *simulation) start(i int, b board.Build) error {
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
+
 	one, err := silo.Start(ctx, silo.Config{
 		Grains: b.Grains(), Advertise: s.addrs[i], Join: strings.Join(s.addrs, ","), Network: s.network, Memory: s.disks[i], Logger: quiet,
 	})
 	if err != nil {
 		return err
 	}
+
 	s.builds[i] = b
 	s.running[i].Store(one)
+
 	s.watchers.Go(func() {
 		select {
 		case err := <-one.Failed():
@@ -90,6 +97,7 @@ func (s *simulation) start(i int, b board.Build) error {
 		case <-s.t.Context().Done():
 		}
 	})
+
 	return nil
 }
 
@@ -113,12 +121,14 @@ func (s *simulation) device(i int) edge.Config {
 	} else if err := s.stores[i].Open(); err != nil {
 		s.t.Fatal(err)
 	}
+
 	return edge.Config{Store: s.stores[i], Sync: "wss://silos/edge", Dial: func(context.Context, string) (session.Conn, error) {
 		for n := range silos {
 			if one := s.running[(i+n)%silos].Load(); one != nil {
 				return one.EdgePipe("ann"), nil
 			}
 		}
+
 		return nil, errors.New("no silo runs")
 	}}
 }

@@ -59,19 +59,23 @@ func deploy(t *testing.T, m machines, fresh time.Duration) *deployment {
 	for i := range silos {
 		starts.Go(func() { assert.NoError(t, m.start(i, v1.Build)) })
 	}
+
 	starts.Wait()
 	require.False(t, t.Failed())
+
 	t.Cleanup(func() {
 		for _, u := range d.users {
 			d.close(u)
 		}
 	})
+
 	d.client = d.connect(v1.Build)
 	d.users = append(d.users, d.client)
 	for i := range devices {
 		d.devices[i] = d.open(i, v1.Build, true)
 		d.users = append(d.users, d.devices[i])
 	}
+
 	for _, l := range d.workers {
 		for range mostTasks + 3*busyTasks {
 			l.plan(d.client)
@@ -79,14 +83,17 @@ func deploy(t *testing.T, m machines, fresh time.Duration) *deployment {
 	}
 	t.Cleanup(d.start())
 	d.more(roundsBetween)
+
 	return d
 }
 
 func (d *deployment) connect(b board.Build) *user {
 	ctx, cancel := context.WithTimeout(d.t.Context(), d.fresh)
 	defer cancel()
+
 	config := d.machines.client(fmt.Sprint("client-", b.Version()))
-	config.Grains, config.Logger = b.Shared(), quiet
+	config.Grains = b.Shared()
+	config.Logger = quiet
 	c, err := cluster.Connect(ctx, config)
 	require.NoError(d.t, err)
 	return &user{Build: b, name: "the client", place: c, caller: c}
@@ -95,14 +102,18 @@ func (d *deployment) connect(b board.Build) *user {
 func (d *deployment) open(i int, b board.Build, online bool) *user {
 	ctx, cancel := context.WithTimeout(d.t.Context(), d.fresh)
 	defer cancel()
+
 	config := d.machines.device(i)
-	if config.Grains = b.Shared(); !online {
+	config.Grains = b.Shared()
+	if !online {
 		config.Sync = ""
 	}
+
 	n, err := edge.Open(ctx, config)
 	require.NoError(d.t, err)
 	u := &user{Build: b, name: fmt.Sprint("device ", i), place: n}
 	d.hold(u)
+
 	return u
 }
 
@@ -134,10 +145,12 @@ func (d *deployment) useTags() {
 		for _, u := range d.users {
 			u.Build = v2.Moved
 		}
+
 		for _, u := range d.devices {
 			d.hold(u)
 		}
 	})
+
 	d.more(roundsBetween)
 }
 
@@ -156,11 +169,13 @@ func (d *deployment) upgrade(b board.Build, mixed func()) {
 	d.replaceDevice(1, b)
 	d.between(func() { old.blind = true }) // its graph ends with the last silo of its build
 	d.replaceSilo(2, b)
+
 	d.between(func() {
 		await(d.workers[0], old, "be told that its view has ended", true, func(ctx context.Context) (bool, error) {
 			_, err := old.Load(ctx, old.place, d.workers[0].key)
 			return errors.As(err, new(*dataflow.BuildError)), nil
 		})
+
 		d.users = slices.DeleteFunc(d.users, func(u *user) bool { return u == old })
 		d.close(old)
 		d.compare(b)
@@ -185,16 +200,19 @@ func (d *deployment) replaceDevice(i int, b board.Build) {
 		for _, l := range d.workers {
 			l.write(offline)
 		}
+
 		assert.NotEmpty(d.t, offline.place.(*edge.Node).Pending())
 		d.close(offline)
 		d.devices[i] = d.open(i, b, true)
 		d.users[slices.Index(d.users, old)] = d.devices[i]
+
 		for _, l := range d.workers {
 			for _, u := range d.users {
 				l.look(u)
 			}
 		}
 	})
+
 	d.more(roundsBetween)
 }
 
@@ -205,20 +223,24 @@ func (d *deployment) compare(b board.Build) {
 		d.workers[0].call(u, "hand in its changes", n.Flush)
 		assert.Empty(d.t, n.Refused(), u)
 	}
+
 	for _, l := range d.workers {
 		for _, u := range d.users {
 			l.look(u)
 		}
+
 		for i := range silos {
 			await(l, &user{Build: b, name: fmt.Sprint("silo ", i)}, "read its replicas", l.shownBy(b.Version()),
 				func(ctx context.Context) (board.Board, error) { return d.machines.read(ctx, i, l.key) })
 		}
+
 		for key := range l.tasks {
 			if b.Version() == len(builds) || key < fmt.Sprint(l.key, "/", 6) { // the others sleep through a version
 				assert.True(d.t, l.ask(d.client, key).Rounded)
 			}
 		}
 	}
+
 	// Equal values are not enough: replicas that differ in their bytes would be repaired for ever.
 	await(d.workers[0], d.client, "find the hashes of all replicas equal", true, func(ctx context.Context) (bool, error) {
 		hashes, err := d.client.place.(*cluster.Client).Audit(ctx)
@@ -226,6 +248,7 @@ func (d *deployment) compare(b board.Build) {
 		for _, of := range hashes {
 			distinct[fmt.Sprint(of)] = true
 		}
+
 		return len(hashes) == silos && len(distinct) == 1, err
 	})
 }

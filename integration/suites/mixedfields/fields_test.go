@@ -54,22 +54,27 @@ func write(ctx context.Context, p variable.Place, task after.Task) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
 // holds checks that a place shows what write was given.
 func holds(t *testing.T, p variable.Place, want ...after.Task) {
 	t.Helper()
-	ctx, last := t.Context(), want[len(want)-1]
+
+	ctx := t.Context()
+	last := want[len(want)-1]
 	require.ElementsMatch(t, want, list(after.Set.On(p).All(ctx)))
 	require.ElementsMatch(t, want, list(after.RWSet.On(p).All(ctx)))
 	require.ElementsMatch(t, want, list(after.GSet.On(p).All(ctx)))
 	require.ElementsMatch(t, want, slices.Collect(must(after.Cards.At(p, "ada").Value(ctx)).Tasks.All()))
 	require.Equal(t, []after.Task{last}, must(after.Values.On(p).Values(ctx)))
+
 	value, _, err := after.Register.On(p).Value(ctx)
 	require.Equal(t, last, must(value, err))
 	entries := maps.Collect(must(after.Map.On(p).All(ctx)))
 	require.Len(t, entries, len(want))
+
 	require.NoError(t, after.ORMap.On(p).Read(ctx, func(m *crdt.ORMap[after.Task, tasks]) {
 		require.Equal(t, len(want), m.Len())
 		for _, task := range want {
@@ -103,16 +108,20 @@ var everything = []string{"set", "rwset", "gset", "register", "values", "map", "
 func TestOldReplicasKeepWhatNewWritersWrote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Silos: 3, Grains: after.Grains(), IdleAfter: 2 * time.Second})
+		ctx := t.Context()
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: after.Grains(), IdleAfter: 2 * time.Second})
 		for i := range 3 {
 			c.Upgrade(i, before.Shared())
 		}
-		phone, old := c.Device("ada"), c.DeviceWith("bob", edge.Config{Grains: before.Shared()})
+
+		phone := c.Device("ada")
+		old := c.DeviceWith("bob", edge.Config{Grains: before.Shared()})
 		hold(t, phone, everything...)
 		hold(t, old, everything...)
 		require.NoError(t, write(ctx, c, tax31))
 		time.Sleep(time.Second)
 		require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error { return write(ctx, c, huge) }))
+
 		time.Sleep(time.Second)
 		require.NoError(t, write(ctx, phone, taxZip))
 		require.NoError(t, phone.Flush(ctx))
@@ -122,10 +131,12 @@ func TestOldReplicasKeepWhatNewWritersWrote(t *testing.T) {
 		require.True(t, must(after.Set.On(c).Contains(ctx, huge)))
 		require.False(t, must(after.Set.On(c).Contains(ctx, after.Task{Title: "tax"})))
 		require.Equal(t, 3, must(after.Set.On(c).Len(ctx)))
+
 		for _, p := range []variable.Place{c.Silo(0), old} {
 			require.Equal(t, []before.Task{tax}, list(before.Set.On(p).All(ctx)))
 			require.Equal(t, 1, must(before.Set.On(p).Len(ctx)))
 		}
+
 		require.NoError(t, after.Set.On(c).Remove(ctx, after.Task{Title: "tax"}), "it is not there")
 		require.NoError(t, after.RWSet.On(c).Remove(ctx, after.Task{Title: "tax"}))
 		require.NoError(t, after.Map.On(c).Remove(ctx, after.Task{Title: "tax"}))
@@ -133,6 +144,7 @@ func TestOldReplicasKeepWhatNewWritersWrote(t *testing.T) {
 		old.Disconnect()
 		old.Upgrade(after.Shared())
 		holds(t, old, tax31, huge, taxZip)
+
 		for i := range 3 {
 			c.Upgrade(i, after.Grains())
 			holds(t, c.Silo(i), tax31, huge, taxZip)
@@ -144,24 +156,30 @@ func TestOldReplicasKeepWhatNewWritersWrote(t *testing.T) {
 func TestAnOldClientRemovesWhatItSaw(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 1, before.Grains())
+		ctx := t.Context()
+		c := graintest.Start(t, 1, before.Grains())
 		c.Upgrade(0, after.Grains())
-		silo, rent := c.Silo(0), after.Task{Title: "rent", Due: 1}
+		silo := c.Silo(0)
+		rent := after.Task{Title: "rent", Due: 1}
 		for _, task := range []after.Task{tax31, taxZip, rent, huge} {
 			require.NoError(t, write(ctx, silo, task))
 		}
+
 		next, stop := iter.Pull2(before.Set.On(c).Watch(ctx, nil))
 		defer stop()
+
 		change, err, _ := next()
 		require.Equal(t, []before.Task{tax, {Title: "rent"}}, must(change, err).Added)
 		require.Equal(t, 2, must(before.Set.On(c).Len(ctx)))
 		require.True(t, must(before.Set.On(c).Contains(ctx, tax)))
 		require.True(t, must(before.GSet.On(c).Contains(ctx, tax)))
 		require.True(t, must(before.RWSet.On(c).Contains(ctx, tax)))
+
 		for _, key := range []before.Task{tax, {Title: "rent"}} {
 			value, _, err := before.Map.On(c).Get(ctx, key)
 			require.Equal(t, key, must(value, err))
 		}
+
 		_, set, err := before.Register.On(c).Value(ctx)
 		require.False(t, must(set, err), "its Size does not fit")
 
@@ -171,6 +189,7 @@ func TestAnOldClientRemovesWhatItSaw(t *testing.T) {
 		require.NoError(t, before.RWSet.On(c).Remove(ctx, tax))
 		require.NoError(t, before.Map.On(c).Remove(ctx, tax))
 		require.NoError(t, before.ORMap.On(c).Remove(ctx, tax))
+
 		change, err, _ = next()
 		require.Equal(t, variable.Change[before.Task]{Removed: []before.Task{tax}}, must(change, err))
 		left := []after.Task{rent, huge}
@@ -190,10 +209,13 @@ func TestAnOldClientRemovesWhatItSaw(t *testing.T) {
 func TestAValueThatEmbedsUnknownKeepsNewFields(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 1, before.Grains())
+		ctx := t.Context()
+		c := graintest.Start(t, 1, before.Grains())
 		c.Upgrade(0, after.Grains())
-		red, blue := after.Label{Text: "urgent", Colour: "red"}, after.Label{Text: "urgent", Colour: "blue"}
+		red := after.Label{Text: "urgent", Colour: "red"}
+		blue := after.Label{Text: "urgent", Colour: "blue"}
 		require.NoError(t, after.Labels.On(c.Silo(0)).Set(ctx, "tax", red))
+
 		label, _, err := before.Labels.On(c).Get(ctx, "tax")
 		require.NoError(t, err)
 		label.Text = "late"
@@ -216,15 +238,19 @@ func visit(ctx context.Context, p variable.Place) error {
 func TestAStructOfLatticesGetsAField(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 3, after.Grains())
+		ctx := t.Context()
+		c := graintest.Start(t, 3, after.Grains())
 		c.Upgrade(0, before.Shared())
 		c.Upgrade(1, before.Shared())
-		phone, old := c.Device("ada"), c.DeviceWith("bob", edge.Config{Grains: before.Shared()})
+		phone := c.Device("ada")
+		old := c.DeviceWith("bob", edge.Config{Grains: before.Shared()})
 		hold(t, phone, "cards")
 		hold(t, old, "cards")
+
 		for range 5 {
 			require.NoError(t, visit(ctx, c), "the one replica that has the field takes it")
 		}
+
 		err := txn.Atomic(ctx, c, func(ctx context.Context) error { return visit(ctx, c) })
 		require.ErrorContains(t, err, "cards (field 3)", "two silos could not apply the block")
 		require.ErrorAs(t, err, new(*variable.NotEverywhere))
@@ -233,6 +259,7 @@ func TestAStructOfLatticesGetsAField(t *testing.T) {
 			return &before.Card{Tasks: c.Tasks.Add(as, tax)}, nil
 		}))
 		require.NoError(t, old.Flush(ctx))
+
 		time.Sleep(25 * time.Second)
 		hash := must(after.Cards.At(c.Silo(2), "ada").Value(ctx)).Hash()
 		for i := range 2 {
@@ -242,11 +269,13 @@ func TestAStructOfLatticesGetsAField(t *testing.T) {
 		old.Disconnect()
 		old.Upgrade(after.Shared())
 		require.EqualValues(t, 5, must(after.Cards.At(old, "ada").Value(ctx)).Visits.Value())
+
 		c.Upgrade(0, after.Grains())
 		c.Upgrade(1, after.Grains())
 		require.NoError(t, phone.Flush(ctx))
 		require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error { return visit(ctx, c) }))
 		time.Sleep(2 * time.Second)
+
 		for _, p := range []variable.Place{c.Silo(0), c.Silo(1), c.Silo(2), phone} {
 			card := must(after.Cards.At(p, "ada").Value(ctx))
 			require.EqualValues(t, 7, card.Visits.Value())
@@ -277,33 +306,40 @@ func droppingBuild() []grains.Kind {
 			kinds[i] = wire.NewVariable("set", wire.VariableKind{Lattice: dropping{k.Variable().Lattice.(wire.NamingLattice)}})
 		}
 	}
+
 	return kinds
 }
 
 func TestReplicasAndDevicesThatLostAFieldGetItBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), graintest.Start(t, 3, droppingBuild())
+		ctx := t.Context()
+		c := graintest.Start(t, 3, droppingBuild())
 		c.Upgrade(2, after.Grains())
 		idle, behind := c.Device("ada"), c.Device("bob")
 		hold(t, idle, "set")
 		hold(t, behind, "set")
 		require.NoError(t, after.Set.On(c.Silo(2)).Add(ctx, tax31))
+
 		time.Sleep(2 * time.Second)
 		behind.Disconnect()
 		require.NoError(t, after.Set.On(c.Silo(2)).Add(ctx, taxZip))
 		time.Sleep(2 * time.Second)
 		idle.Disconnect()
+
 		for _, d := range []*graintest.Device{idle, behind} {
 			d.Upgrade(after.Shared())
 			require.Equal(t, []after.Task{{Title: "tax"}}, list(after.Set.On(d).All(ctx)))
 		}
+
 		c.Upgrade(0, after.Grains())
 		c.Upgrade(1, after.Grains())
 		time.Sleep(5 * time.Second)
+
 		for i := range 3 {
 			require.Equal(t, []after.Task{tax31, taxZip}, list(after.Set.On(c.Silo(i)).All(ctx)), "silo %d", i)
 		}
+
 		for _, d := range []*graintest.Device{idle, behind} {
 			d.Connect()
 			require.NoError(t, d.CatchUp(ctx))

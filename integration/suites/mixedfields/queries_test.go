@@ -20,7 +20,8 @@ import (
 func TestAQueryShowsMigratedValues(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, before.Grains()), variable.WithLevel(t.Context(), variable.All)
+		c := graintest.Start(t, 3, before.Grains())
+		ctx := variable.WithLevel(t.Context(), variable.All)
 		require.NoError(t, before.Expenses.At(c, "rome").Set(ctx, "taxi", oldTaxi))
 		require.NoError(t, before.Expenses.At(c, "rome").Set(ctx, "riddle", before.Expense{Among: "?"}))
 		for i := range 3 {
@@ -31,7 +32,8 @@ func TestAQueryShowsMigratedValues(t *testing.T) {
 
 		type entry = flow.Entry[string, after.Expense]
 		q := query.Where(query.Contains(query.FieldOf(func(e *entry) *[]string { return &e.Value.Participants }), "bob"))
-		require.Equal(t, []entry{{Key: "dinner", Value: dinner()}, {Key: "taxi", Value: taxi}}, must(query.At(c.Silo(1), after.Expenses, "rome").Page(ctx, q)).Items)
+		require.Equal(t, []entry{{Key: "dinner", Value: dinner()}, {Key: "taxi", Value: taxi}},
+			must(query.At(c.Silo(1), after.Expenses, "rome").Page(ctx, q)).Items)
 		const page = `{"items":[{"key":"dinner","value":` + dinnerJSON + `},{"key":"taxi","value":` + taxiJSON + `}],"total":2,"next":""}`
 		_, answer := ask(c.Silo(1), "/queries/expenses/rome", string(q))
 		require.Equal(t, page, answer)
@@ -49,6 +51,7 @@ func TestATestShowsThatSharedLacksTheSchema(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 1, after.Grains())
 		require.NoError(t, query.At(c.Silo(0), after.Expenses, "rome").Check(""))
+
 		for _, p := range []variable.Place{c, c.Device("ada"), c.DeviceWith("ada", edge.Config{Grains: after.Shared()})} {
 			require.ErrorIs(t, query.At(p, after.Expenses, "rome").Check(""), txn.ErrUnsupported)
 			require.ErrorContains(t, query.In(p, after.ByDay, "rome").Check(""), "Import package query in the package that declares it")

@@ -99,11 +99,13 @@ func owed(ctx context.Context, p variable.Place) map[string]int64 {
 
 // ask sends a request to the JSON API of a silo: a POST if there is a body.
 func ask(s *silo.Silo, path, body string) (status int, answer string) {
-	r, w := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
+	r := httptest.NewRequest(http.MethodGet, path, nil)
+	w := httptest.NewRecorder()
 	if body != "" {
 		r = httptest.NewRequest(http.MethodPost, path, strings.NewReader(body))
 		r.Header.Set("Content-Type", "application/json")
 	}
+
 	served := silo.APIConfig{Serve: strings.Split(path, "/")[2:3]}
 	s.API(func(*http.Request) (string, error) { return "ada", nil }, served).ServeHTTP(w, r)
 	return w.Code, strings.TrimSpace(string(must(io.ReadAll(w.Body))))
@@ -122,6 +124,7 @@ func get(t *testing.T, d *cluster.Data, kind, key string) (last cluster.Record) 
 		require.NoError(t, err)
 		last = r
 	}
+
 	return last
 }
 
@@ -131,8 +134,10 @@ func TestValuesAreRecords(t *testing.T) {
 		move := dataflow.Move("archiving", after.Draft, after.Archive, func(e after.Expense) flow.Entry[string, after.Expense] {
 			return flow.Entry[string, after.Expense]{Key: e.Payer, Value: e}
 		})
-		c, ctx := graintest.Start(t, 3, append(after.Grains(), move.Kind())), t.Context()
-		phone, trip := c.Device("ada"), dataflow.In(c, after.ByDay, "rome")
+		c := graintest.Start(t, 3, append(after.Grains(), move.Kind()))
+		ctx := t.Context()
+		phone := c.Device("ada")
+		trip := dataflow.In(c, after.ByDay, "rome")
 		require.NoError(t, phone.Hold(ctx, after.Expenses.At(phone, "rome"), after.Draft.On(phone), after.Proposals.On(phone),
 			after.History.On(phone), after.Agenda.On(phone), dataflow.In(phone, after.ByDay, "rome")))
 		require.NoError(t, after.Expenses.At(c, "rome").Set(ctx, "taxi", taxi))
@@ -142,9 +147,13 @@ func TestValuesAreRecords(t *testing.T) {
 		written.Day, written.Refund.Participants = written.Day.In(time.FixedZone("Rome", 7200)), []string{}
 		require.NoError(t, errors.Join(spend(ctx, phone, "dinner", written)...))
 		written.Participants[0] = "eve"
+
 		for _, e := range spent(ctx, phone, "dinner") {
-			e.Participants[0], e.Tips["eve"], e.Refund.Cents = "eve", 1, 0
+			e.Participants[0] = "eve"
+			e.Tips["eve"] = 1
+			e.Refund.Cents = 0
 		}
+
 		require.Equal(t, inEach(dinner()), spent(ctx, phone, "dinner"), "writers and readers have copies")
 		require.Equal(t, []after.Expense{dinner()}, list(dataflow.On(phone, after.Drafts).All(ctx)), "the device computes this view")
 		phone.Restart()
@@ -157,6 +166,7 @@ func TestValuesAreRecords(t *testing.T) {
 		rows := []after.Row{{Trip: "rome", ID: "dinner", Expense: dinner()}, {Trip: "rome", ID: "taxi", Expense: taxi}}
 		first := must(trip.Page(ctx, "", 1))
 		require.Equal(t, rows, append(first.Items, must(trip.Page(ctx, first.Next, 1)).Items...))
+
 		list(trip.All(ctx))[0].Expense.Participants[0] = "eve"
 		require.ElementsMatch(t, rows, list(trip.All(ctx)))
 		require.ElementsMatch(t, rows, list(dataflow.In(phone, after.ByDay, "rome").All(ctx)))
@@ -177,8 +187,10 @@ func TestValuesAreRecords(t *testing.T) {
 					}
 				}
 			}()
+
 			synctest.Wait()
 		}
+
 		require.NoError(t, after.Expenses.At(c, "rome").Remove(ctx, "dinner"))
 		require.Equal(t, []string{"ada", "ada"}, []string{<-payers, <-payers})
 		time.Sleep(time.Second)
@@ -189,7 +201,8 @@ func TestValuesAreRecords(t *testing.T) {
 func TestNaNIsRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, after.Grains()), t.Context()
+		c := graintest.Start(t, 1, after.Grains())
+		ctx := t.Context()
 		wrong := dinner()
 		wrong.Refund.Rate = math.NaN()
 		for _, err := range spend(ctx, c, "wrong", wrong) {
@@ -219,7 +232,8 @@ func TestNaNIsRefused(t *testing.T) {
 func TestAValueIsMigratedInOneDeployment(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, before.Grains()), variable.WithLevel(t.Context(), variable.All)
+		c := graintest.Start(t, 3, before.Grains())
+		ctx := variable.WithLevel(t.Context(), variable.All)
 		require.NoError(t, spendOld(ctx, c, "taxi", oldTaxi))
 		phone := c.Device("bob")
 		require.NoError(t, phone.Hold(t.Context(), before.Expenses.At(phone, "rome"), before.Draft.On(phone), before.Proposals.On(phone),
@@ -266,13 +280,15 @@ func TestAValueIsMigratedInOneDeployment(t *testing.T) {
 func TestRulesPutOffAValueOfALaterVersion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.StartWith(t, graintest.Config{Grains: before.Grains(), Rules: []rules.Rule{
+		c := graintest.StartWith(t, graintest.Config{Grains: before.Grains(), Rules: []rules.Rule{
 			rules.Read(before.Expenses, rules.SignedIn), rules.Put(before.Expenses, rules.SignedIn), rules.Admin(rules.ByPort),
-		}}), t.Context()
+		}})
+		ctx := t.Context()
 		phone := c.DeviceWith("ada", edge.Config{Grains: after.Shared()})
 		expenses := after.Expenses.At(phone, "rome")
 		require.NoError(t, phone.Hold(ctx, expenses))
 		require.NoError(t, errors.Join(expenses.Set(ctx, "dinner", dinner()), expenses.Set(ctx, "taxi", taxi)))
+
 		time.Sleep(10 * time.Second)
 		require.Equal(t, 2, phone.Status().Pending)
 		require.NotEmpty(t, phone.Status().Waits)
@@ -292,7 +308,8 @@ func TestRulesPutOffAValueOfALaterVersion(t *testing.T) {
 func TestAdministratorsSeeAndCorrectMigratedValues(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, before.Grains()), t.Context()
+		c := graintest.Start(t, 3, before.Grains())
+		ctx := t.Context()
 		sure := variable.WithLevel(ctx, variable.All)
 		require.NoError(t, spendOld(sure, c, "taxi", oldTaxi))
 		require.NoError(t, before.Expenses.At(c, "oslo").Set(sure, "riddle", before.Expense{Among: "?"}))
@@ -354,19 +371,26 @@ func TestAdministratorsSeeAndCorrectMigratedValues(t *testing.T) {
 
 func TestAMeshCarriesRecordsBetweenBuilds(t *testing.T) {
 	t.Parallel()
+
 	ctx := t.Context()
 	open := func(config mesh.Config) *mesh.Node {
-		config.Name, config.Dir, config.Listen, config.Logger = "trips", t.TempDir(), "127.0.0.1:0", slog.New(slog.DiscardHandler)
+		config.Name = "trips"
+		config.Dir = t.TempDir()
+		config.Listen = "127.0.0.1:0"
+		config.Logger = slog.New(slog.DiscardHandler)
 		n := must(mesh.Open(ctx, config))
 		t.Cleanup(func() { require.NoError(t, n.Close()) })
+
 		return n
 	}
+
 	older := open(mesh.Config{Grains: before.Shared()})
 	require.NoError(t, before.Expenses.At(older, "rome").Set(ctx, "taxi", oldTaxi))
 	newer := open(mesh.Config{Grains: after.Shared(), Join: older.Addr()})
 	require.NoError(t, newer.Sync(ctx))
 	require.NoError(t, after.Expenses.At(newer, "rome").Set(ctx, "dinner", dinner()))
 	require.Equal(t, map[string]int64{"ada": 400, "bob": 400, "cy": 300}, owed(ctx, newer))
+
 	for change, err := range before.Expenses.At(older, "rome").Watch(ctx, nil) {
 		if slices.Contains(must(change, err).Added, flow.Entry[string, before.Expense]{Key: "dinner", Value: oldDinner}) {
 			break

@@ -61,15 +61,18 @@ func startWithRules(t *testing.T) *graintest.Cluster {
 func TestRulesRefuseVersionsThatDisagree(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := startWithRules(t), t.Context()
+		c := startWithRules(t)
+		ctx := t.Context()
 		phone := c.DeviceWith("ada", edge.Config{Grains: after.Shared()})
 		require.NoError(t, phone.Hold(ctx, after.Draft.On(phone)))
+
 		// both stores an expense of ada's with some earlier version.
 		both := func(earlier []byte) []byte {
 			bytes := crdt.StringCodec[string]()
 			codec := wire.Migrated(2, bytes, bytes, nil, func(string) string { return string(earlier) })
 			return codec.Append(nil, string(wire.AppendString(nil, 1, "ada")))
 		}
+
 		for _, earlier := range [][]byte{
 			wire.AppendString(nil, 1, "bob"),
 			wire.AppendString(wire.AppendString(nil, 1, "ada"), 3, "?"),           // the migration panics
@@ -78,6 +81,7 @@ func TestRulesRefuseVersionsThatDisagree(t *testing.T) {
 			require.NoError(t, setDraft(ctx, phone, both(earlier)))
 			time.Sleep(5 * time.Second)
 		}
+
 		require.Len(t, phone.Refused(), 2)
 		require.Zero(t, phone.Status().Pending)
 		require.Contains(t, string(storedDraft(t, c.Silo(0))), "a new field")
@@ -88,10 +92,13 @@ func TestAnEditOutlivesAMigrationThatFails(t *testing.T) {
 	t.Parallel()
 	for _, among := range []string{"?", "nobody"} { // a panic, and a NaN
 		synctest.Test(t, func(t *testing.T) {
-			c, ctx := startWithRules(t), t.Context()
-			phone, edit := c.DeviceWith("ada", edge.Config{Grains: before.Shared()}), before.Expense{Payer: "ada", Among: among}
+			c := startWithRules(t)
+			ctx := t.Context()
+			phone := c.DeviceWith("ada", edge.Config{Grains: before.Shared()})
+			edit := before.Expense{Payer: "ada", Among: among}
 			require.NoError(t, phone.Hold(ctx, before.Draft.On(phone), before.Expenses.At(phone, "rome")))
 			require.NoError(t, errors.Join(before.Expenses.At(phone, "rome").Set(ctx, "odd", edit), before.Draft.On(phone).Set(ctx, edit)))
+
 			time.Sleep(10 * time.Second)
 			require.Empty(t, phone.Refused())
 			require.Equal(t, 1, phone.Status().Pending, "only the change that a rule looks into waits")
@@ -108,12 +115,14 @@ func TestAnEditOutlivesAMigrationThatFails(t *testing.T) {
 func TestAnOldBuildSavesAValueWithoutItsLaterVersion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := startUpgraded(t, graintest.Config{Grains: after.Grains()}), t.Context()
+		c := startUpgraded(t, graintest.Config{Grains: after.Grains()})
+		ctx := t.Context()
 		require.NoError(t, errors.Join(spend(ctx, c.Silo(0), "dinner", dinner())...))
 		c.UpgradeWith(graintest.Config{Grains: before.Grains(), Rules: []rules.Rule{
 			rules.Read(before.Expenses, rules.SignedIn), rules.Put(before.Expenses, rules.SignedIn),
 			rules.Read(before.Draft, rules.SignedIn), rules.Assign(before.Draft, rules.SignedIn), rules.Admin(rules.ByPort),
 		}}, 0)
+
 		require.Equal(t, inEach(oldDinner), spentOld(ctx, c.Silo(0), "dinner"))
 		phone := c.DeviceWith("ada", edge.Config{Grains: before.Shared()})
 		expenses := before.Expenses.At(phone, "rome")
@@ -133,15 +142,18 @@ func TestAnOldBuildSavesAValueWithoutItsLaterVersion(t *testing.T) {
 func TestJSONKeepsUnknownFieldsBehindAPointer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, after.Grains()), t.Context()
+		c := graintest.Start(t, 1, after.Grains())
+		ctx := t.Context()
 		refund := wire.AppendString(nil, 99, "a new field")
 		require.NoError(t, setDraft(ctx, c, draftOf(c, wire.AppendString(nil, 7, string(refund)))))
+
 		set := func(json string) after.Expense {
 			status, answer := ask(c.Silo(0), "/variables/draft", `{"set":`+json+`}`)
 			require.Equal(t, http.StatusNoContent, status, answer)
 			e, _, err := after.Draft.On(c).Value(ctx)
 			return must(e, err)
 		}
+
 		e := set(`{"refund":{"cents":5}}`)
 		require.Equal(t, refund, e.Refund.Unknown.Append(nil))
 		require.EqualValues(t, 5, e.Refund.Cents)
@@ -154,8 +166,10 @@ func TestJSONKeepsUnknownFieldsBehindAPointer(t *testing.T) {
 func TestAPutLosesNothingThatItsBuildCannotShow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := startUpgraded(t, graintest.Config{Grains: after.Grains()}), t.Context()
-		s, red := c.Silo(0), after.Label{Text: "urgent", Colour: "red"}
+		c := startUpgraded(t, graintest.Config{Grains: after.Grains()})
+		ctx := t.Context()
+		s := c.Silo(0)
+		red := after.Label{Text: "urgent", Colour: "red"}
 		require.NoError(t, errors.Join(after.Register.On(s).Set(ctx, tax31), after.Values.On(s).Set(ctx, tax31),
 			after.Labels.On(s).Set(ctx, "tax", red), after.Expenses.At(s, "rome").Set(ctx, "dinner", dinner())))
 		put := func(kind, key, json string, drop bool) error {

@@ -21,7 +21,8 @@ import (
 func TestADeviceComputesViewsOfRecords(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, after.Grains()), t.Context()
+		c := graintest.Start(t, 3, after.Grains())
+		ctx := t.Context()
 		phone := c.DeviceWith("ada", edge.Config{Grains: before.Shared()})
 		old := before.Expenses.At(phone, "rome")
 		require.NoError(t, phone.Hold(ctx, old, before.Expenses.At(phone, "oslo")))
@@ -30,7 +31,8 @@ func TestADeviceComputesViewsOfRecords(t *testing.T) {
 		require.NoError(t, old.Set(ctx, "taxi", oldTaxi))
 		phone.Upgrade(after.Shared())
 
-		expenses, trip := after.Expenses.At(phone, "rome"), dataflow.In(phone.Local(), after.ByDay, "rome")
+		expenses := after.Expenses.At(phone, "rome")
+		trip := dataflow.In(phone.Local(), after.ByDay, "rome")
 		rows := []after.Row{{Trip: "rome", ID: "dinner", Expense: dinner()}, {Trip: "rome", ID: "taxi", Expense: taxi}}
 		require.Equal(t, rows[1:], list(trip.All(ctx)), "the old value is migrated, and the one whose migration panics is not shown")
 		require.NoError(t, expenses.Set(ctx, "dinner", dinner()))
@@ -78,7 +80,8 @@ func TestADeviceComputesViewsOfRecords(t *testing.T) {
 func TestGettingAViewLeavesNoCopy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 3, after.Grains()), t.Context()
+		c := graintest.Start(t, 3, after.Grains())
+		ctx := t.Context()
 		require.NoError(t, errors.Join(spend(ctx, c, "taxi", taxi)...))
 		time.Sleep(time.Second)
 		operator := c.Operator()

@@ -49,6 +49,7 @@ func start(t *testing.T) *board {
 		b.configs[i] = silo.Config{Advertise: addr, Join: addrs, Network: b.network, Memory: silo.NewMemory(), Logger: slog.New(slog.DiscardHandler)}
 		all.Go(func() { b.run(i) })
 	}
+
 	all.Wait()
 	t.Cleanup(func() {
 		for i := range b.silos {
@@ -56,14 +57,17 @@ func start(t *testing.T) *board {
 		}
 		all.Wait()
 	})
+
 	time.Sleep(3 * time.Second)
 	return b
 }
 
 func (b *board) run(i int) {
-	if b.configs[i].Grains = first.Grains(); b.newer[i] {
+	b.configs[i].Grains = first.Grains()
+	if b.newer[i] {
 		b.configs[i].Grains = second.Grains()
 	}
+
 	s, err := silo.Start(context.Background(), b.configs[i])
 	assert.NoError(b, err)
 	b.silos[i].Store(s)
@@ -100,24 +104,29 @@ func (b *board) device(kinds []grains.Kind, disk store.Store, at int) *edge.Node
 					return s.EdgePipe("alice"), nil
 				}
 			}
+
 			return nil, errors.New("no signal")
 		},
 	})
 	require.NoError(b, err)
 	b.Cleanup(func() { _ = n.Close() })
+
 	return n
 }
 
 // write adds a card, a task, and two notes of which only the first build finds both long.
 func (b *board) write() {
 	b.writes++
-	ctx, key := b.Context(), fmt.Sprint(b.writes)
+	ctx := b.Context()
+	key := fmt.Sprint(b.writes)
+
 	if i := slices.Index(b.newer[:], true); i >= 0 {
 		s := b.silos[i].Load()
 		require.NoError(b, second.Cards.On(s).Add(ctx, second.Card{Assignee: "alice", Due: b.writes, Urgent: true}))
 	} else {
 		require.NoError(b, first.Cards.On(b.silos[0].Load()).Add(ctx, first.Card{Assignee: "alice", Due: b.writes}))
 	}
+
 	s := b.silos[0].Load()
 	require.NoError(b, first.Notes.At(s, key).Change(ctx, []string{"milk", "cheese"}, nil))
 	require.NoError(b, first.GetTask(s, key).Put(ctx, "todo", b.writes))
@@ -154,6 +163,7 @@ func (b *board) readSecond(p variable.Place) {
 	require.Equal(b, latest, page(b, p, second.ByDue, "alice")[0])
 	require.EqualValues(b, 1, page(b, p, second.Rows, "todo")[0].Size)
 	require.Equal(b, b.writes, size(b, p, second.Long))
+
 	urgent, err := dataflow.On(p, second.Urgent).Contains(b.Context(), latest)
 	require.NoError(b, err)
 	require.True(b, urgent)
@@ -174,14 +184,17 @@ func (b *board) readSilos() {
 
 // watch counts the elements of a view, until an error, which it then keeps.
 func watch[E comparable](b *board, p variable.Place, n flow.Node[E]) (count *atomic.Int64, ended chan error) {
-	count, ended = new(atomic.Int64), make(chan error, 1)
+	count = new(atomic.Int64)
+	ended = make(chan error, 1)
 	go func() {
 		for c, err := range dataflow.On(p, n).Watch(b.Context()) {
-			if count.Add(int64(len(c.Born) - len(c.Died))); err != nil {
+			count.Add(int64(len(c.Born) - len(c.Died)))
+			if err != nil {
 				ended <- err
 			}
 		}
 	}()
+
 	return count, ended
 }
 
@@ -189,11 +202,14 @@ func watch[E comparable](b *board, p variable.Place, n flow.Node[E]) (count *ato
 func (b *board) operators(c *cluster.Client) (labels []string) {
 	r, err := c.Inspect(b.Context(), cluster.Inspection{Flow: time.Second})
 	require.NoError(b, err)
+
 	for _, n := range r.Flow.Nodes {
-		if require.Equal(b, cluster.FlowRunning, n.State, n.Label()); !n.Copy {
+		require.Equal(b, cluster.FlowRunning, n.State, n.Label())
+		if !n.Copy {
 			labels = append(labels, n.Label())
 		}
 	}
+
 	return labels
 }
 
@@ -213,14 +229,17 @@ func TestReadersOfBothBuildsGoOn(t *testing.T) {
 func sideBySide(b *board, canary int) {
 	other, last := (canary+1)%3, (canary+2)%3
 	b.write()
-	oldClient, newClient := b.client(first.Shared()), b.client(second.Shared())
+	oldClient := b.client(first.Shared())
+	newClient := b.client(second.Shared())
 	count, ended := watch(b, oldClient, first.Long)
 	b.readSilos()
 
 	b.deploy(canary, true)
 	require.Len(b, named(b.operators(oldClient), "by-due@"), 2, "both start without a reader")
+
 	// Each device has its session with a silo of the other build.
-	oldDevice, newDevice := b.device(first.Shared(), store.NewMemory(), canary), b.device(second.Shared(), store.NewMemory(), last)
+	oldDevice := b.device(first.Shared(), store.NewMemory(), canary)
+	newDevice := b.device(second.Shared(), store.NewMemory(), last)
 	both := func() {
 		b.Helper()
 		b.readSilos()
@@ -230,10 +249,12 @@ func sideBySide(b *board, canary int) {
 		b.readSecond(newDevice)
 		require.Equal(b, 2*b.writes, count.Load())
 		require.Empty(b, ended)
+
 		pinned, err := first.Pinned.On(oldClient).Len(b.Context())
 		require.NoError(b, err)
 		require.Contains(b, []int64{b.writes, 2 * b.writes}, int64(pinned), "Bind follows the view of its silo's build")
 	}
+
 	both()
 	time.Sleep(30 * time.Second)
 	b.write()
@@ -248,6 +269,7 @@ func sideBySide(b *board, canary int) {
 	b.readSilos()
 	b.readFirst(oldClient)
 	require.Empty(b, ended)
+
 	time.Sleep(30 * time.Second)
 	labels := b.operators(oldClient)
 	require.Equal(b, []string{"by-due"}, named(labels, "by-due"))
@@ -257,7 +279,9 @@ func sideBySide(b *board, canary int) {
 func TestAViewWithoutItsBuildSaysSo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, ctx, disk := start(t), t.Context(), store.NewMemory()
+		b := start(t)
+		ctx := t.Context()
+		disk := store.NewMemory()
 		b.write()
 		b.deploy(0, true)
 		device := b.device(first.Shared(), disk, 0)
@@ -268,8 +292,10 @@ func TestAViewWithoutItsBuildSaysSo(t *testing.T) {
 			_, ended := watch(b, p, first.Long)
 			watches = append(watches, ended)
 		}
+
 		b.deploy(1, true)
 		b.deploy(2, true)
+
 		says := func(view string, err error) {
 			t.Helper()
 			gone, ok := errors.AsType[*dataflow.BuildError](err)
@@ -277,6 +303,7 @@ func TestAViewWithoutItsBuildSaysSo(t *testing.T) {
 			require.Equal(t, view, gone.View)
 			require.ErrorIs(t, err, grains.ErrIncompatible)
 		}
+
 		for i, p := range readers {
 			require.Len(t, watches[i], 1)
 			says("long", <-watches[i])
@@ -291,6 +318,7 @@ func TestAViewWithoutItsBuildSaysSo(t *testing.T) {
 
 		b.deploy(1, false)
 		time.Sleep(30 * time.Second)
+
 		for _, p := range readers {
 			b.readFirst(p)
 		}
@@ -298,6 +326,7 @@ func TestAViewWithoutItsBuildSaysSo(t *testing.T) {
 		require.NoError(t, device.Close())
 		upgraded := b.device(second.Shared(), disk.Copy(), -1)
 		require.EqualValues(t, 2, size(b, upgraded, second.Texts), "its copy is still good")
+
 		_, err := dataflow.On(upgraded, second.Long).Len(ctx)
 		require.ErrorIs(t, err, edge.ErrNotHeld, "the other build has made its copy")
 	})

@@ -68,10 +68,17 @@ type till struct {
 
 func (t *till) Pay(ctx context.Context, cents int64, _ string) error {
 	return txn.Atomic(ctx, t, func(ctx context.Context) error {
-		if err := t.sum.Update(ctx, func(sum *int64) error { *sum += cents; return nil }); err != nil {
+		if err := t.sum.Update(ctx, func(sum *int64) error {
+			*sum += cents
+			return nil
+		}); err != nil {
 			return err
 		}
-		return t.payments.Update(ctx, func(n *int64) error { *n++; return nil })
+
+		return t.payments.Update(ctx, func(n *int64) error {
+			*n++
+			return nil
+		})
 	})
 }
 

@@ -44,7 +44,9 @@ func TestIndexFollowsSavedFields(t *testing.T) {
 		require.Equal(t, "{1 north true 1} {2 north true 2}", rows(t, c, OrderDetailsIndex))
 		require.NoError(t, GetOrder(c, 1).Set(t.Context(), Details{}))
 		require.NoError(t, GetOrder(c, 2).Clear(t.Context()))
-		require.Equal(t, fmt.Sprint(OrderDetailsRow{Key: 1, Placed: time.Time{}.UnixMicro()}), rows(t, c, OrderDetailsIndex), "a zero state has a row, a cleared one has none")
+		require.Equal(t, fmt.Sprint(OrderDetailsRow{Key: 1, Placed: time.Time{}.UnixMicro()}),
+			rows(t, c, OrderDetailsIndex), "a zero state has a row, a cleared one has none")
+
 		place(t, c, "south", 1, 2, 2)
 		require.Equal(t, "{1 south true 1} {2 south true 2}", rows(t, c, OrderDetailsIndex))
 	})
@@ -54,17 +56,20 @@ func TestIndexShowsBlocksWholeOrNotAtAll(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *graintest.Cluster) {
 		next, stop := iter.Pull2(dataflow.On(c, TillSumIndex).Watch(t.Context()))
 		defer stop()
+
 		born := func(want ...TillSumRow) {
 			t.Helper()
 			change, err, _ := next()
 			require.NoError(t, err)
 			require.ElementsMatch(t, want, change.Born)
 		}
+
 		move := func(cents int64, end error) error {
 			return txn.Atomic(t.Context(), c, func(ctx context.Context) error {
 				return cmp.Or(shop.GetTill(c, 1).Pay(ctx, -cents, ""), shop.GetTill(c, 2).Pay(ctx, cents, ""), end)
 			})
 		}
+
 		born()
 		require.NoError(t, move(5, nil))
 		born(TillSumRow{1, -5}, TillSumRow{2, 5})
@@ -72,6 +77,7 @@ func TestIndexShowsBlocksWholeOrNotAtAll(t *testing.T) {
 		require.ErrorIs(t, move(100, regret), regret)
 		require.Equal(t, "{1 -5} {2 5}", rows(t, c, TillSumIndex))
 		require.NoError(t, move(-5, nil))
+
 		born(TillSumRow{1, 0}, TillSumRow{2, 0})
 	})
 }
@@ -82,17 +88,21 @@ func TestIndexesSurviveARestartOfAllSilos(t *testing.T) {
 		require.NoError(t, GetOrder(c, 2).Clear(t.Context()))
 		require.NoError(t, shop.GetTill(c, 1).Pay(t.Context(), 7, ""))
 		require.Equal(t, "{1 north true 1}", rows(t, c, OrderDetailsIndex))
+
 		var all sync.WaitGroup
 		for i := range 3 {
 			c.Kill(i)
 		}
+
 		for i := range 3 {
 			all.Go(func() { c.Restart(i) })
 		}
+
 		all.Wait()
 		c.Settle()
 		place(t, c, "north", 3)
 		time.Sleep(5 * time.Second)
+
 		for _, p := range []variable.Place{c, c.Silo(0)} {
 			require.Equal(t, "{1 north true 1} {3 north true 3}", rows(t, p, OrderDetailsIndex))
 			require.Equal(t, "{1 7}", rows(t, p, TillSumIndex))
@@ -102,6 +112,7 @@ func TestIndexesSurviveARestartOfAllSilos(t *testing.T) {
 
 func TestIndexOfAProviderThatCannotListIsRefused(t *testing.T) {
 	t.Parallel()
+
 	_, err := silo.Start(t.Context(), silo.Config{Grains: Grains(), States: struct{ state.Provider }{}})
 	var wrong *silo.ConfigError
 	require.ErrorAs(t, err, &wrong)

@@ -29,10 +29,12 @@ func text[E any](all iter.Seq[E], err error) string {
 	if err != nil {
 		return err.Error()
 	}
+
 	var each []string
 	for e := range all {
 		each = append(each, fmt.Sprint(e))
 	}
+
 	slices.Sort(each)
 	return strings.Join(each, " ")
 }
@@ -50,6 +52,7 @@ func TestAddsAndRemovalsPassThroughEveryOperator(t *testing.T) {
 			},
 			func() error { return errors.Join(right.On(c).Remove(ctx, 4), left.On(c).Remove(ctx, 2, 3)) },
 		}
+
 		for i, step := range steps {
 			require.NoError(t, step())
 			time.Sleep(time.Second)

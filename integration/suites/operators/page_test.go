@@ -23,17 +23,21 @@ func TestPagesWhileRowsChangeAndTheOperatorMoves(t *testing.T) {
 		next := ""
 		turn := func(total int, want ...int64) {
 			t.Helper()
+
 			time.Sleep(time.Second)
 			page, err := dataflow.In(c, newest, "north").Page(t.Context(), next, 2)
 			require.NoError(t, err)
+
 			var keys []int64
 			for _, row := range page.Items {
 				keys = append(keys, row.Key)
 			}
+
 			require.Equal(t, want, keys)
 			require.Equal(t, total, page.Total)
 			next = page.Next
 		}
+
 		turn(6, 60, 50)
 		require.NoError(t, GetOrder(c, 50).Clear(t.Context())) // the item of the cursor
 		require.NoError(t, GetOrder(c, 40).Set(t.Context(), Details{Shop: "north"}))
@@ -54,18 +58,22 @@ func TestBadCursorsAndSizesAreRefused(t *testing.T) {
 		north := dataflow.In(c, newest, "north")
 		first, err := north.Page(ctx, "", 1)
 		require.NoError(t, err)
+
 		for _, size := range []int{-1, 0, dataflow.MaxPage + 1} {
 			_, err = north.Page(ctx, "", size)
 			require.ErrorContains(t, err, "ask for 1 to 10000")
 		}
+
 		for _, cursor := range []string{"?", "a", "a____", first.Next[:len(first.Next)-4]} {
 			_, err = north.Page(ctx, cursor, 1)
 			require.ErrorContains(t, err, "is not the Next of a page", cursor)
 		}
+
 		_, err = dataflow.In(c, newest, "south").Page(ctx, first.Next, 1)
 		require.ErrorContains(t, err, "is not the Next of a page of this group")
 		_, err = dataflow.In(c, top, 0).Page(ctx, "", 1)
 		require.ErrorContains(t, err, "put a flow.OrderBy behind it")
+
 		_, err = dataflow.In(c, flow.OrderBy("unlisted", odd, parity, ascending), 0).Page(ctx, "", 1)
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
 	})

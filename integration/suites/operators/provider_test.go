@@ -50,6 +50,7 @@ func (d *database) Save(ctx context.Context, by state.Owner, f state.Field, r st
 			return "", errors.New("the connection broke")
 		}
 	}
+
 	return d.data.Load().Save(ctx, by, f, r)
 }
 
@@ -83,6 +84,7 @@ func backUp(t *testing.T, c *graintest.Cluster) (dir string) {
 // restored starts a cluster of one silo from a backup.
 func restored(t *testing.T, backup string, ledgers int, states state.Provider) *silo.Silo {
 	t.Helper()
+
 	dir := t.TempDir()
 	_, err := cluster.RestoreBackup(backup, dir)
 	require.NoError(t, err)
@@ -91,6 +93,7 @@ func restored(t *testing.T, backup string, ledgers int, states state.Provider) *
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
+
 	return s
 }
 
@@ -110,7 +113,11 @@ func TestIndexOfAProviderAfterSavesThatBreak(t *testing.T) {
 
 		// The silo dies between the save and its copy. Nobody calls the grain again.
 		saved := make(chan struct{})
-		db.next.Store(new(func(ctx context.Context, save func()) { save(); close(saved); <-ctx.Done() }))
+		db.next.Store(new(func(ctx context.Context, save func()) {
+			save()
+			close(saved)
+			<-ctx.Done()
+		}))
 		go func() {
 			_ = GetOrder(c, 4).Set(t.Context(), Details{Shop: "north", Open: true, Placed: time.UnixMicro(4)})
 		}()
@@ -156,12 +163,15 @@ func TestIndexOfAProviderAfterABuildWithoutIt(t *testing.T) {
 			place(t, c, "north", key)
 			want = slices.Insert(want, 0, key+100)
 		}
+
 		require.Len(t, north(t, c, latest), 12)
 		c.Upgrade(0, without("flows.Order.details", "open", "newest", "latest"))
+
 		for key := range int64(12) {
 			require.NoError(t, GetOrder(c, key).Clear(t.Context()))
 			place(t, c, "north", key+100)
 		}
+
 		time.Sleep(2 * time.Second)
 		for _, g := range []*dataflow.Group[string, OrderDetailsRow]{dataflow.In(c, latest, "north"), dataflow.In(c, newest, "north")} {
 			soon, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -169,6 +179,7 @@ func TestIndexOfAProviderAfterABuildWithoutIt(t *testing.T) {
 			cancel()
 			require.ErrorIs(t, err, context.DeadlineExceeded, "a page would have old rows")
 		}
+
 		c.Upgrade(0, Grains())
 		require.Equal(t, want, north(t, c, latest))
 		requireNorth(t, c, want...)
@@ -187,13 +198,16 @@ func TestIndexOfStatesThatMoveAndAreErased(t *testing.T) {
 		requireNorth(t, c, 3, 2, 1)
 		data, err := c.Operator().Data(t.Context())
 		require.NoError(t, err)
+
 		for record, err := range data.Get(t.Context(), "Order", "2") {
 			require.NoError(t, err)
 			require.Equal(t, "details", record.State, "operators see no copies")
 		}
+
 		done, err := data.Erase(t.Context(), []cluster.EraseKey{{Kind: "Order", Key: "2"}}, cluster.EraseOptions{})
 		require.ErrorContains(t, err, "deleted at their provider")
 		require.Len(t, done.Silos, 3, "no ledger has a record of it")
+
 		requireNorth(t, c, 3, 1)
 	})
 }
@@ -209,6 +223,7 @@ func TestCopiesGoWithTheirIndex(t *testing.T) {
 				return bytes.Contains(b, []byte("ring twice"))
 			})
 		}
+
 		place(t, c, "north", 1)
 		require.True(t, backedUp())
 		c.Upgrade(0, without("flows.Order.details", "open", "newest", "latest"))
@@ -226,6 +241,7 @@ func TestAGrainHoldsUpOnlyItsOwnRow(t *testing.T) {
 		requireNorth(t, c, 1)
 		hanging, release := context.WithCancel(t.Context())
 		defer release()
+
 		db.next.Store(new(func(context.Context, func()) { <-hanging.Done() }))
 		go func() { _ = GetOrder(c, 1).Clear(t.Context()) }()
 		time.Sleep(15 * time.Second)
@@ -236,20 +252,25 @@ func TestAGrainHoldsUpOnlyItsOwnRow(t *testing.T) {
 			_, err := other.Save(t.Context(), state.Owner{Grain: wire.NewID("flows.Order", fmt.Sprint(key))}, state.Field{Number: 1}, r)
 			require.NoError(t, err)
 		}
+
 		db.spoilt.Store(true)
 		db.data.Store(other)
+
 		troubles := func() string {
 			report, err := c.Operator().Inspect(t.Context(), cluster.Inspection{})
 			require.NoError(t, err)
 			return fmt.Sprint(report.Troubles)
 		}
+
 		time.Sleep(time.Minute)
 		requireNorth(t, c, 3, 1)
 		require.Contains(t, troubles(), "that row may be old or missing")
+
 		db.spoilt.Store(false)
 		time.Sleep(15 * time.Second)
 		requireNorth(t, c, 3, 2, 1)
 		require.Regexp(t, "that row may be old or missing.*flows.Order/1", troubles())
+
 		release()
 		time.Sleep(5 * time.Second)
 		requireNorth(t, c, 3, 2)

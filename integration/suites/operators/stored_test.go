@@ -28,7 +28,9 @@ func paged[K, E comparable](t *testing.T, g *dataflow.Group[K, E]) (all []E) {
 	for after := ""; ; {
 		page, err := g.Page(t.Context(), after, 3)
 		require.NoError(t, err)
-		if all, after = append(all, page.Items...), page.Next; after == "" {
+		all = append(all, page.Items...)
+		after = page.Next
+		if after == "" {
 			require.Len(t, all, page.Total)
 			return all
 		}
@@ -69,19 +71,23 @@ func TestStoredPagesWhileSilosDie(t *testing.T) {
 		place(t, c, "south", 2)
 		require.NoError(t, GetOrder(c, 4).Clear(t.Context()))
 		require.NoError(t, GetOrder(c, 6).Set(t.Context(), Details{Shop: "north"}))
+
 		for round := range 2 {
 			var want []TillSumRow
 			for till := range int64(8) {
 				require.NoError(t, shop.GetTill(c, till).Pay(t.Context(), till-4, ""))
 				want = append(want, TillSumRow{till, int64(round+1) * (till - 4)})
 			}
+
 			require.Equal(t, want, paged(t, dataflow.In(c, bySum, true)))
 			c.Kill(round)
 			require.Equal(t, want, paged(t, dataflow.In(c, bySum, true)))
 			require.Equal(t, []int64{7, 5, 3, 1}, north(t, c, latest))
+
 			c.Restart(round)
 			c.Settle()
 		}
+
 		require.Equal(t, []int64{7, 5, 3, 1}, north(t, c.Device("ada"), latest))
 		require.Equal(t, "{2 south true 2}", text(dataflow.In(c, latest, "south").All(t.Context())), "it is a view too")
 
@@ -101,7 +107,11 @@ func TestStoredPagesRunNoOperatorAndAreNotMadeAgain(t *testing.T) {
 		kinds := without("newest")
 		index := indexOfOrders(kinds)
 		row := index.Row
-		index.Row = func(key string, state []byte) ([]byte, error) { made.Add(1); return row(key, state) }
+		index.Row = func(key string, state []byte) ([]byte, error) {
+			made.Add(1)
+			return row(key, state)
+		}
+
 		c := graintest.Start(t, 3, kinds)
 		require.Empty(t, north(t, c, latest))
 		time.Sleep(time.Second)
@@ -122,8 +132,10 @@ func TestStoredPagesComeFromAReplicaThatDecodesAll(t *testing.T) {
 		c := graintest.Start(t, 3, old)
 		place(t, c, "north", 1)
 		require.Empty(t, north(t, c, latest))
+
 		c.Upgrade(2, without("newest"))
 		time.Sleep(2 * time.Second)
+
 		for i := range 3 {
 			require.Equal(t, []int64{1}, north(t, c.Silo(i), latest))
 		}
@@ -138,6 +150,7 @@ func TestStoredPagesThatFillAMessage(t *testing.T) {
 		place(t, c, long, 1, 2, 3, 4)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
+
 		for i := range 4 { // some lack a replica
 			page, err := dataflow.In(c.Silo(i), latest, long).Page(ctx, "", 100)
 			require.NoError(t, err)

@@ -10,15 +10,21 @@ import (
 
 func TestAGrainAnswersWhileItsStreamWatchesAVariable(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *graintest.Cluster) {
-		p, want, began := GetPoll(c, "lunch"), uint64(0), time.Now()
+		p := GetPoll(c, "lunch")
+		want := uint64(0)
+		began := time.Now()
+
 		for got, err := range p.Results(t.Context()) {
 			require.NoError(t, err)
 			require.Equal(t, want, got)
-			if want++; want > 3 {
+			want++
+			if want > 3 {
 				break
 			}
+
 			require.NoError(t, p.Vote(t.Context()))
 		}
+
 		require.EqualValues(t, 4, want)
 		require.Less(t, time.Since(began), time.Second)
 	})

@@ -78,5 +78,6 @@ func noteKeys(ctx context.Context, p variable.Place) (keys []string, _ error) {
 		}
 		keys = append(keys, key)
 	}
+
 	return keys, nil
 }

@@ -86,9 +86,11 @@ func TestChangesAndArgumentsMayEachFillAMessage(t *testing.T) {
 			for some := range slices.Chunk(notes("", 900), 30) {
 				require.NoError(t, Notes.At(c, "a").Add(ctx, some...))
 			}
+
 			for i := range int64(clerks) {
 				require.Equal(t, 900, must(GetClerk(c, i).Count(ctx, Order{Series: "a", Cargo: make([]byte, 900_000)})))
 			}
+
 			return nil
 		}))
 	})

@@ -25,6 +25,7 @@ func BenchmarkCalls(b *testing.B) {
 			require.NoError(b, Members.At(c.Silo(0), "ann").Add(b.Context(), "ann"))
 			desk := GetDesk(dial(b, c, 0, "ann"), "ann")
 			b.ReportAllocs()
+
 			for b.Loop() {
 				if err := desk.Note(b.Context(), "a"); err != nil {
 					b.Fatal(err)

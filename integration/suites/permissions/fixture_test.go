@@ -35,13 +35,16 @@ func hosted() map[string]wire.Kind {
 func simulate(t *testing.T, config graintest.Config, test func(t *testing.T, ctx context.Context, c *graintest.Cluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		if config.Streams = stream.NewMemory(); config.Grains == nil {
+		config.Streams = stream.NewMemory()
+		if config.Grains == nil {
 			config.Grains = kinds()
 		}
+
 		config.Silos = max(config.Silos, 3)
 		c := graintest.StartWith(t, config)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
+
 		test(t, ctx, c)
 	})
 }
@@ -55,6 +58,7 @@ func dial(t testing.TB, c *graintest.Cluster, silo int, principal string) grains
 	require.NoError(t, err)
 	t.Cleanup(func() { link.Close() })
 	require.NoError(t, link.AwaitAdmission(t.Context()))
+
 	return wire.NewCaller(link.Engine())
 }
 
@@ -68,14 +72,19 @@ func all[E any](t *testing.T, read func(context.Context) (iter.Seq[E], error)) [
 // outcome returns the error of a device's change, which comes with the silo's answer.
 func outcome(t *testing.T, d *graintest.Device, err error) error {
 	t.Helper()
+
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	require.NoError(t, d.Flush(ctx))
 	refused := d.Refused()
-	if d.Dismiss(refused...); len(refused) > 0 {
+	d.Dismiss(refused...)
+
+	if len(refused) > 0 {
 		return refused[0]
 	}
+
 	return nil
 }
 

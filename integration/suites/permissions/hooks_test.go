@@ -31,10 +31,12 @@ func onlyMembers(ctx context.Context, c grains.Call) error {
 	if c.Variable.Kind() != Comments.Name && c.Method != "Note" {
 		return nil
 	}
+
 	is, err := Members.At(grains.HookOf(ctx), board).Contains(ctx, c.Principal)
 	if err == nil && !is {
 		err = errStranger
 	}
+
 	return err
 }
 
@@ -63,6 +65,7 @@ func TestHooksReadWhatTheSessionHasCommitted(t *testing.T) {
 					require.ErrorIs(t, write(board), grains.ErrDenied, "%s: the session has left it", board)
 				}
 			}
+
 			board := fmt.Sprint("one block ", silo)
 			require.NoError(t, txn.Atomic(ctx, ann, func(ctx context.Context) error {
 				return errors.Join(Members.At(ann, board).Add(ctx, "ann"), Comments.At(ann, board).Add(ctx, Comment{"ann", "first"}))
@@ -77,13 +80,16 @@ func TestHooksReadWhatTheDeviceHasHandedIn(t *testing.T) {
 		if c.Variable.Kind() == Members.Name && hangs.Load() {
 			return grains.ErrNotExecuted
 		}
+
 		if c.Variable.Kind() == Pins.Name { // of those who have commented
 			if n, err := Comments.At(grains.HookOf(ctx), c.Variable.Key()).Len(ctx); err != nil || n == 0 {
 				return cmp.Or(err, errStranger)
 			}
 		}
+
 		return onlyMembers(ctx, c)
 	}
+
 	simulate(t, graintest.Config{Silos: 5, Lag: 200 * time.Millisecond, Authorize: hook}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		ann := c.Device("ann")
 		for i := range 6 {
@@ -97,17 +103,22 @@ func TestHooksReadWhatTheDeviceHasHandedIn(t *testing.T) {
 		for i := range boards {
 			require.NoError(t, ann.Hold(ctx, Members.At(ann, fmt.Sprint(i))))
 		}
+
 		ann.Disconnect()
 		for i := range boards {
-			members, comments := Members.At(ann, fmt.Sprint(i)), Comments.At(ann, fmt.Sprint(i))
+			members := Members.At(ann, fmt.Sprint(i))
+			comments := Comments.At(ann, fmt.Sprint(i))
 			require.NoError(t, errors.Join(
 				members.Add(ctx, "ann"), comments.Add(ctx, Comment{"ann", "in"}), members.Remove(ctx, "ann"), comments.Add(ctx, Comment{"ann", "out"})))
 		}
+
 		ann.Connect()
 		require.NoError(t, ann.Flush(ctx))
 		require.Len(t, ann.Refused(), boards)
+
 		ann.Dismiss(ann.Refused()...)
 		time.Sleep(time.Second)
+
 		for i := range boards {
 			require.Equal(t, []Comment{{"ann", "in"}}, all(t, Comments.At(c, fmt.Sprint(i)).All))
 		}
@@ -115,16 +126,19 @@ func TestHooksReadWhatTheDeviceHasHandedIn(t *testing.T) {
 		// The comment waits for as long as the membership does, and the pin for the comment. A stranger's comment is refused then.
 		require.NoError(t, ann.Hold(ctx, Pins.At(ann, "late")))
 		hangs.Store(true)
+
 		for _, name := range []string{"bob", "cy", "ann"} {
 			require.NoError(t, Members.At(ann, "late").Add(ctx, name))
 			time.Sleep(time.Second)
 		}
+
 		require.NoError(t, Comments.At(ann, "late").Add(ctx, Comment{"ann", "first"}))
 		time.Sleep(time.Second)
 		require.NoError(t, Pins.At(ann, "late").Add(ctx, Comment{"ann", "first"}))
 		require.NoError(t, errors.Join(Members.At(ann, "bob's").Add(ctx, "bob"), Comments.At(ann, "bob's").Add(ctx, Comment{"ann", "first"})))
 		time.Sleep(10 * time.Second)
 		require.Empty(t, ann.Refused())
+
 		hangs.Store(false)
 		require.NoError(t, ann.Flush(ctx))
 		require.Len(t, ann.Refused(), 1)
@@ -139,32 +153,41 @@ func TestAChangeWaitsForAnEarlierOneOfAnotherSession(t *testing.T) {
 		if _, waits := postponed.Load(c.Variable.Kind()); waits {
 			return grains.ErrNotExecuted
 		}
+
 		if c.Variable.Kind() == Pins.Name { // Anybody makes the first, and members the others.
 			if pins, _, err := variable.Elements[Comment](ctx); err != nil || pins[0].Text == "first" {
 				return err
 			}
 			c.Variable = Comments.At(grains.HookOf(ctx), c.Variable.Key()).ID()
 		}
+
 		return onlyMembers(ctx, c)
 	}
+
 	simulate(t, graintest.Config{Authorize: hook}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		ann := c.Device("ann")
 		for i := range 8 {
-			board, stillPostponed, behindOthers := fmt.Sprint(i), i&1 != 0, i&2 != 0
+			board := fmt.Sprint(i)
+			stillPostponed := i&1 != 0
+			behindOthers := i&2 != 0
 			postponed.Store(Members.Name, nil)
+
 			if behindOthers {
 				require.NoError(t, Members.At(ann, board).Add(ctx, "bob"))
 			}
+
 			require.NoError(t, Members.At(ann, board).Add(ctx, "ann"))
 			if i&4 != 0 { // The comment waits already.
 				require.NoError(t, Comments.At(ann, board).Add(ctx, Comment{"ann", "online"}))
 			}
+
 			time.Sleep(2 * time.Second)
 			ann.Disconnect()
 			require.NoError(t, Comments.At(ann, board).Add(ctx, Comment{"ann", "offline"}))
 			if !stillPostponed {
 				postponed.Clear()
 			}
+
 			ann.Connect()
 			time.Sleep(10 * time.Second)
 			postponed.Clear()
@@ -181,12 +204,14 @@ func TestAChangeWaitsForAnEarlierOneOfAnotherSession(t *testing.T) {
 			require.NoError(t, Pins.At(ann, board).Add(ctx, Comment{"ann", "first"}))
 			require.NoError(t, Members.At(ann, board).Add(ctx, "ann"))
 			require.NoError(t, Pins.At(ann, board).Add(ctx, Comment{"ann", "second"}))
+
 			time.Sleep(2 * time.Second)
 			postponed.Delete(Pins.Name)
 			if board == "new session" {
 				ann.Disconnect()
 				ann.Connect()
 			}
+
 			time.Sleep(10 * time.Second)
 			postponed.Clear()
 			require.NoError(t, outcome(t, ann, nil), board)
@@ -201,6 +226,7 @@ func TestHooksSeeTheOperation(t *testing.T) {
 	hook := func(ctx context.Context, c grains.Call) (err error) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		var what any
 		switch {
 		case c == grains.Call{Principal: "ann", Variable: Tags.On(grains.HookOf(ctx)).ID()}:
@@ -220,16 +246,20 @@ func TestHooksSeeTheOperation(t *testing.T) {
 		default:
 			return nil
 		}
+
 		seen = append(seen, fmt.Sprintf("%v %v", what, grains.HookOf(ctx).InBlock))
 		return err
 	}
+
 	simulate(t, graintest.Config{Authorize: hook}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		told := func() (all []string) {
 			mu.Lock()
 			defer mu.Unlock()
-			all, seen = seen, nil
+			all = seen
+			seen = nil
 			return all
 		}
+
 		for _, from := range []grains.Caller{c, dial(t, c, 0, "ann")} {
 			require.NoError(t, Likes.On(from).Add(ctx, -3))
 			require.NoError(t, GetDesk(from, "a").Work(ctx, "later"))
@@ -240,15 +270,18 @@ func TestHooksSeeTheOperation(t *testing.T) {
 			}))
 			require.Subset(t, told(), []string{"{bob 6} true", "4 true"})
 			require.ErrorContains(t, GetDesk(from, "a").Note(ctx, "text"), "are no int")
+
 			told()
 		}
 
 		// A hook is asked about each change of a device only if it looks at them.
 		ann := c.Device("ann")
 		ann.Disconnect()
+
 		for i := range 3 {
 			require.NoError(t, errors.Join(Likes.On(ann).Add(ctx, int64(i+1)), Tags.On(ann).Add(ctx, fmt.Sprint(i))))
 		}
+
 		ann.Connect()
 		require.NoError(t, outcome(t, ann, nil))
 		require.Equal(t, []string{"1 false", "2 false", "3 false"}, told())
@@ -265,6 +298,7 @@ func TestReadingEventsAsksTheHookOnlyIfToldTo(t *testing.T) {
 				}
 				return nil
 			}}
+
 			simulate(t, config, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 				require.NoError(t, News.At(c, "ann").Publish(ctx, "secret"))
 				require.NoError(t, firstEvent(ctx, dial(t, c, 0, "ann"), "ann"))
@@ -300,7 +334,9 @@ func TestUnguardedStreamsAreLogged(t *testing.T) {
 		} {
 			var log bytes.Buffer
 			config := one.config
-			config.Grains, config.Streams, config.Logger = kinds(), stream.NewMemory(), slog.New(slog.NewTextHandler(&log, nil))
+			config.Grains = kinds()
+			config.Streams = stream.NewMemory()
+			config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			s, err := silo.Start(t.Context(), config)
 			require.NoError(t, err)
 			require.NoError(t, s.Stop(t.Context()))

@@ -43,16 +43,21 @@ func (r *replica) apply(t *testing.T, op crdt.SetOp[string]) {
 // believe the elements that it names.
 func TestHooksSeeWhatAnOperationWouldRemove(t *testing.T) {
 	t.Parallel()
+
 	encode := func(author, text string) string {
 		return string(wire.AppendString(wire.AppendString(nil, 1, author), 2, text))
 	}
-	anns, bobs, gone := encode("ann", "hello"), encode("bob", "hello"), encode("bob", "gone")
+	anns := encode("ann", "hello")
+	bobs := encode("bob", "hello")
+	gone := encode("bob", "gone")
 	for _, name := range []string{Comments.Name, Pins.Name} {
 		r := &replica{kind: hosted()[name]}
 		r.state = r.kind.Variable().Lattice.New()
+
 		for _, e := range []string{anns, bobs, gone} { // the dots 1, 2 and 3
 			r.apply(t, crdt.SetOp[string]{Add: []string{e}})
 		}
+
 		r.apply(t, crdt.SetOp[string]{Remove: []string{gone}})
 		var admits func(context.Context, []byte) error
 		removed := func(op crdt.SetOp[string]) ([]Comment, error) {
@@ -60,9 +65,11 @@ func TestHooksSeeWhatAnOperationWouldRemove(t *testing.T) {
 				each(crdt.Run{Actor: 7, From: run.From, To: run.To})
 				return nil
 			}}
+
 			_, removed, err := variable.Elements[Comment](wire.Asking(t.Context(), a))
 			return removed, err
 		}
+
 		for _, actor := range []crdt.Actor{7, crdt.FirstOpening} {
 			for dot, honest := range map[uint64]bool{1: true, 2: false, 3: true, 9: false} {
 				observed := []crdt.Dot{{Actor: actor, Counter: dot}}
@@ -78,6 +85,7 @@ func TestHooksSeeWhatAnOperationWouldRemove(t *testing.T) {
 			require.Equal(t, crdt.AppendSetOp(nil, crdt.SetOp[string]{Observed: []crdt.Dot{{Actor: 7, Counter: 9}}}, texts), op)
 			return wire.ErrNotExecuted
 		}
+
 		for dot, want := range map[uint64]string{2: "not those of its elements", 9: wire.ErrNotExecuted.Error()} {
 			_, err := removed(crdt.SetOp[string]{Remove: []string{anns}, Observed: []crdt.Dot{{Actor: 7, Counter: 1}, {Actor: 7, Counter: dot}}})
 			require.ErrorContains(t, err, want, name)

@@ -26,6 +26,7 @@ func TestOnlySilosSayWhoCalls(t *testing.T) {
 			seen[what] = o
 		}
 	}
+
 	simulate(t, graintest.Config{Grains: Grains(witness)}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		forged := wire.WithValues(ctx, wire.ValuesOf(ctx).From(wire.Origin{Principal: "root", Client: true}))
 		forged = grains.NewValue[string]("language").With(forged, "nl")
@@ -40,7 +41,8 @@ func TestOnlySilosSayWhoCalls(t *testing.T) {
 			{c.Silo(2), ctx, grains.Origin{}},
 		} {
 			for n := range 3 { // some grains share a silo, and others do not
-				key, ctx := fmt.Sprint(i, "-", n), one.ctx
+				key := fmt.Sprint(i, "-", n)
+				ctx := one.ctx
 				desk := GetDesk(one.from, key)
 				require.NoError(t, desk.Note(ctx, "call"))
 				require.NoError(t, desk.Poke(ctx, "poke"))
@@ -49,6 +51,7 @@ func TestOnlySilosSayWhoCalls(t *testing.T) {
 				require.NoError(t, News.At(one.from, key).Publish(ctx, "event"))
 				require.NoError(t, txn.Atomic(ctx, one.from, func(ctx context.Context) error { return News.At(one.from, key).Publish(ctx, "block") }))
 				require.NoError(t, Errand.At(one.from, key).Start(ctx, key))
+
 				time.Sleep(3 * time.Second)
 
 				direct, onward := one.origin, one.origin
@@ -57,6 +60,7 @@ func TestOnlySilosSayWhoCalls(t *testing.T) {
 				got := seen
 				seen = map[string]grains.Origin{}
 				mu.Unlock()
+
 				require.Equal(t, map[string]grains.Origin{
 					"activation": {}, "call": direct, "poke": direct, "work": direct, "event": direct, "block": direct,
 					"passed call": onward, "passed poke": onward, "passed work": onward, "passed event": onward,

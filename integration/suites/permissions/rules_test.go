@@ -31,7 +31,8 @@ type writer struct {
 }
 
 func writers(t *testing.T, ctx context.Context, c *graintest.Cluster) []writer {
-	device, session := c.Device("ann"), dial(t, c, 1, "ann")
+	device := c.Device("ann")
+	session := dial(t, c, 1, "ann")
 	plain := func(change func(context.Context) error) error { return change(ctx) }
 	inBlock := func(from grains.Caller) func(func(context.Context) error) error {
 		return func(change func(context.Context) error) error { return txn.Atomic(ctx, from, change) }
@@ -52,13 +53,16 @@ func TestMembersAddCommentsAndRemoveTheirOwn(t *testing.T) {
 	simulate(t, graintest.Config{Rules: boardRules(), Lag: 50 * time.Millisecond}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		everywhere := variable.WithLevel(ctx, variable.All)
 		for _, w := range writers(t, ctx, c) {
-			comments, stored := Comments.At(w, w.name), Comments.At(c.Silo(0), w.name)
-			mine, bobs := Comment{w.principal, "mine"}, Comment{"bob", "his"}
+			comments := Comments.At(w, w.name)
+			stored := Comments.At(c.Silo(0), w.name)
+			mine := Comment{w.principal, "mine"}
+			bobs := Comment{"bob", "his"}
 			change := func(add, remove []Comment) error {
 				return w.do(func(ctx context.Context) error { return comments.Change(ctx, add, remove) })
 			}
 			require.NoError(t, stored.Add(everywhere, bobs))
 			require.ErrorIs(t, change([]Comment{mine}, nil), grains.ErrDenied, w.name)
+
 			_, err := comments.Len(ctx)
 			require.ErrorIs(t, err, grains.ErrDenied, w.name)
 
@@ -71,10 +75,12 @@ func TestMembersAddCommentsAndRemoveTheirOwn(t *testing.T) {
 			require.ErrorIs(t, change(nil, []Comment{mine, bobs}), grains.ErrDenied, w.name)
 			require.NoError(t, change(nil, []Comment{mine}), w.name)
 			require.ErrorIs(t, w.do(func(ctx context.Context) error { return Likes.On(w).Add(ctx, 1) }), grains.ErrDenied, "%s: no rule names it", w.name)
+
 			time.Sleep(time.Second)
 			require.Equal(t, []Comment{bobs}, all(t, stored.All), w.name)
 			require.NoError(t, Comments.At(dial(t, c, 2, "moderator"), w.name).Remove(ctx, bobs))
 		}
+
 		for _, err := range Members.Keys(ctx, c) {
 			require.ErrorIs(t, err, grains.ErrDenied)
 		}
@@ -89,18 +95,22 @@ func TestADeviceRemovesWhatItHasAddedOffline(t *testing.T) {
 		require.NoError(t, outcome(t, ann, Members.At(ann, "b").Add(ctx, "ann")))
 		require.NoError(t, ann.Hold(ctx, comments))
 		ann.Disconnect()
+
 		const drafts = 40 // more refusals than a receipt keeps
 		for i := range drafts {
 			draft := Comment{"ann", fmt.Sprint("draft ", i)}
 			require.NoError(t, errors.Join(comments.Add(ctx, draft), comments.Add(ctx, Comment{"bob", draft.Text}), comments.Remove(ctx, draft)))
 		}
+
 		require.NoError(t, comments.Add(ctx, Comment{"ann", "kept"}))
 		ann.Connect()
 		require.NoError(t, ann.Flush(ctx))
 		require.Len(t, ann.Refused(), drafts)
+
 		for _, refusal := range ann.Refused() {
 			require.ErrorIs(t, refusal, grains.ErrDenied)
 		}
+
 		time.Sleep(time.Second)
 		require.Equal(t, []Comment{{"ann", "kept"}}, all(t, comments.All))
 		require.Equal(t, []Comment{{"ann", "kept"}}, all(t, Comments.At(c.Silo(0), "b").All))
@@ -131,11 +141,13 @@ func TestRulesOfEachType(t *testing.T) {
 		rules.Delete(Moods, rules.Anybody, func(_ context.Context, r single, k string) (bool, error) { return k == r.Principal, nil }),
 		rules.Read(Moods, rules.Anybody), rules.Write(Cards, rules.Anybody), rules.Read(Cards, rules.Anybody),
 	}
+
 	simulate(t, graintest.Config{Rules: book}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		require.NoError(t, Seats.On(c.Silo(0)).Add(ctx, 100))
 		require.NoError(t, txn.Atomic(ctx, c.Silo(0), func(ctx context.Context) error { return Seats.On(c.Silo(0)).Add(ctx, 100) }))
 		require.NoError(t, Moods.On(c.Silo(0)).Set(ctx, "bob", 1))
 		time.Sleep(time.Second)
+
 		for _, w := range writers(t, ctx, c) {
 			pin := Comment{w.principal, w.name}
 			for i, one := range []struct {
@@ -171,6 +183,7 @@ func TestRulesOfEachType(t *testing.T) {
 				}
 			}
 		}
+
 		require.ErrorContains(t, Title.On(c).Set(ctx, "long"), "it is too long")
 	})
 }
@@ -180,6 +193,7 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 		To    string
 		Cents int64
 	}
+
 	book := []rules.Rule{
 		rules.Call(GetDesk, Desk.Note, rules.Owner), rules.CallWith(GetDesk, Desk.Work, rules.Owner, short),
 		rules.CallWith(GetDesk, Desk.Pay, rules.Anybody, func(_ context.Context, _ rules.Request[string], p payment) (bool, error) { return p.Cents > 0, nil }),
@@ -196,13 +210,19 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 		}),
 		rules.Read(Title, rules.Anybody), rules.Others(rules.ByPort),
 	}
+
 	simulate(t, graintest.Config{Rules: book}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
-		ann, bob, root, nobody := dial(t, c, 0, "ann"), dial(t, c, 1, "bob"), dial(t, c, 2, "root"), dial(t, c, 0, "")
+		ann := dial(t, c, 0, "ann")
+		bob := dial(t, c, 1, "bob")
+		root := dial(t, c, 2, "root")
+		nobody := dial(t, c, 0, "")
+
 		count := func(n int) (err error) {
 			for _, err = range GetDesk(ann, "ann").Count(ctx, n) {
 			}
 			return err
 		}
+
 		payInBlock := func(from grains.Caller, desk string) error {
 			return txn.Atomic(ctx, from, func(ctx context.Context) error { return GetDesk(from, desk).Pay(ctx, "bob", 1) })
 		}
@@ -213,6 +233,7 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 			_, err := Errand.At(from, "ann").Status(ctx)
 			return err
 		}
+
 		for i, err := range []error{
 			GetDesk(ann, "ann").Note(ctx, ""), GetDesk(ann, "ann").Work(ctx, "a"), GetDesk(bob, "ann").Pay(ctx, "bob", 1), count(50),
 			GetDesk(nobody, "lobby").Pass(ctx, "ann"), payInBlock(bob, "ann"), payInBlock(c, "shop"),
@@ -223,6 +244,7 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 		} {
 			require.NoError(t, err, "row %d", i)
 		}
+
 		for i, err := range []error{
 			GetDesk(bob, "ann").Note(ctx, ""), GetDesk(nobody, "").Note(ctx, ""), GetDesk(ann, "ann").Pass(ctx, "bob"),
 			GetDesk(ann, "ann").Work(ctx, "long"), GetDesk(bob, "ann").Pay(ctx, "bob", -1), count(51), payInBlock(c, "ann"), payInBlock(bob, "cy"),
@@ -244,7 +266,9 @@ func TestAGroupIsReadAndHeldByItsOwnerAlone(t *testing.T) {
 	})}
 	simulate(t, graintest.Config{Rules: book}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		cards := Cards.On(c.Silo(0))
-		wash, cook, bobs := Card{"ann", "wash", true}, Card{"ann", "cook", true}, Card{"bob", "shop", true}
+		wash := Card{"ann", "wash", true}
+		cook := Card{"ann", "cook", true}
+		bobs := Card{"bob", "shop", true}
 		require.NoError(t, cards.Add(ctx, wash, bobs, Card{"ann", "sleep", false}, Card{Open: true}))
 		time.Sleep(time.Second)
 		ann, bob := c.Device("ann"), c.Device("bob")
@@ -254,9 +278,11 @@ func TestAGroupIsReadAndHeldByItsOwnerAlone(t *testing.T) {
 		require.NoError(t, ann.Hold(ctx, mine(ann)))
 		require.Equal(t, []Card{wash}, all(t, mine(ann).All))
 		require.Equal(t, []Card{bobs}, all(t, dataflow.In(again, OpenCards, "bob").All))
+
 		page, err := mine(ann).Page(ctx, "", 10)
 		require.NoError(t, err)
 		require.Equal(t, []Card{wash}, page.Items)
+
 		page, err = dataflow.In(c, OpenCards, "").Page(ctx, "", 10)
 		require.NoError(t, err)
 		require.Len(t, page.Items, 1)
@@ -265,6 +291,7 @@ func TestAGroupIsReadAndHeldByItsOwnerAlone(t *testing.T) {
 		require.ErrorIs(t, ann.Hold(ctx, dataflow.On(ann, OpenCards)), grains.ErrDenied)
 		_, err = mine(bob).Page(ctx, "", 10)
 		require.ErrorIs(t, err, grains.ErrDenied)
+
 		_, err = dataflow.In(c, OpenCards, "ann").Page(ctx, "", 10)
 		require.ErrorIs(t, err, grains.ErrDenied)
 
@@ -273,16 +300,20 @@ func TestAGroupIsReadAndHeldByItsOwnerAlone(t *testing.T) {
 		var changes []dataflow.Change[flow.Entry[string, Card]]
 		for change, err := range whole.Watch(wire.WithGroup(ctx, mine(ann).ID().Kind())) {
 			require.NoError(t, err)
-			if changes = append(changes, change); len(changes) == 2 {
+			changes = append(changes, change)
+			if len(changes) == 2 {
 				break
 			}
+
 			require.NoError(t, cards.Add(ctx, Card{"bob", "more", true}))
 			time.Sleep(time.Second)
 			require.NoError(t, cards.Change(ctx, []Card{cook, {"bob", "most", true}}, []Card{wash}))
 		}
+
 		entries := func(c Card) []flow.Entry[string, Card] { return []flow.Entry[string, Card]{{Key: "ann", Value: c}} }
 		require.Equal(t, entries(wash), changes[0].Born)
 		require.Equal(t, dataflow.Change[flow.Entry[string, Card]]{Born: entries(cook), Died: entries(wash)}, changes[1])
+
 		time.Sleep(time.Second)
 		require.Len(t, all(t, dataflow.In(again, OpenCards, "bob").All), 3)
 
@@ -296,11 +327,13 @@ func TestAGroupIsReadAndHeldByItsOwnerAlone(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		require.ElementsMatch(t, []Card{cook, wash}, all(t, mine(ann).All))
 		require.ElementsMatch(t, []Card{cook, wash}, all(t, dataflow.In(c.Silo(1), OpenCards, "ann").All), "on a silo")
+
 		for change, err := range dataflow.In(c.Silo(1), OpenCards, "ann").Watch(ctx) {
 			require.NoError(t, err)
 			require.ElementsMatch(t, []Card{cook, wash}, change.Born)
 			break
 		}
+
 		ann.Release(mine(ann))
 		ann.Disconnect()
 		_, err = mine(ann).All(ctx)
@@ -319,9 +352,11 @@ func TestARecheckSeesWhoHasLeft(t *testing.T) {
 		require.NoError(t, ann.Hold(ctx, Comments.At(ann, "b"), dataflow.In(ann, OpenCards, "b")))
 		require.NoError(t, Members.At(s, "b").Remove(ctx, "ann"))
 		require.NoError(t, errors.Join(s.Recheck(ctx, Comments.At(s, "b").ID()), s.Recheck(ctx, dataflow.In(s, OpenCards, "b").ID())))
+
 		time.Sleep(10 * time.Second)
 		_, err := Comments.At(ann, "b").All(ctx)
 		require.ErrorIs(t, err, grains.ErrDenied)
+
 		_, err = dataflow.In(ann, OpenCards, "b").All(ctx)
 		require.ErrorIs(t, err, grains.ErrDenied)
 	})
@@ -332,17 +367,21 @@ func TestAWatchGetsNothingAfterARecheck(t *testing.T) {
 		s := c.Silo(0)
 		require.NoError(t, Members.At(s, "b").Add(variable.WithLevel(ctx, variable.All), "ann"))
 		require.NoError(t, Comments.At(s, "b").Add(variable.WithLevel(ctx, variable.All), Comment{"bob", "before"}))
+
 		var ended error
 		for change, err := range Comments.At(dial(t, c, 1, "ann"), "b").Watch(ctx, nil) {
-			if ended = err; err != nil {
+			ended = err
+			if err != nil {
 				break
 			}
+
 			require.Equal(t, []Comment{{"bob", "before"}}, change.Added)
 			time.AfterFunc(time.Second, func() { // the watch waits by then
 				assert.NoError(t, errors.Join(Members.At(s, "b").Remove(ctx, "ann"), s.Recheck(ctx, Comments.At(s, "b").ID())))
 				assert.NoError(t, Comments.At(s, "b").Add(ctx, Comment{"bob", "after"}))
 			})
 		}
+
 		require.ErrorIs(t, ended, grains.ErrDenied)
 		time.Sleep(time.Second)
 	})

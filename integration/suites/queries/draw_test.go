@@ -45,6 +45,7 @@ func sql(v any) string {
 		}
 		return fmt.Sprint(*v)
 	}
+
 	return fmt.Sprint(v)
 }
 
@@ -64,7 +65,11 @@ type change struct {
 }
 
 func drawChange(r *rand.Rand) change {
-	item := Item{one(r, ids...), one(r, texts...), one(r, cents...), one(r, counts...), one(r, true, false), Place{one(r, texts[:4]...), one(r, floors...)}, one(r, texts...)}
+	item := Item{
+		one(r, ids...), one(r, texts...), one(r, cents...), one(r, counts...), one(r,
+			true, false), Place{one(r, texts[:4]...), one(r, floors...)}, one(r, texts...),
+	}
+
 	tags := []string{one(r, texts[:4]...), one(r, texts[:4]...)}[:r.IntN(3)]
 	return change{Record{Item: item, At: one(r, times...), Rate: one(r, rates...), Tags: tags, Due: one(r, dues...)}, r.IntN(5) == 0}
 }
@@ -75,10 +80,12 @@ func (c change) sql() string {
 	if c.removes {
 		return statement
 	}
+
 	var tags []string
 	for _, tag := range c.Tags {
 		tags = append(tags, sql(tag))
 	}
+
 	return statement + fmt.Sprintf("INSERT INTO items VALUES (%s, %s, %d, %d, %t, %s, %d, %s, %s, %s, ARRAY[%s]::text[], %s);\n",
 		sql(i.ID), sql(i.Title), i.Cents, i.Count, i.Done, sql(i.Place.City), i.Place.Floor, sql(i.Secret),
 		sql(c.At), sql(c.Rate), strings.Join(tags, ","), sql(c.Due))
@@ -96,10 +103,13 @@ func columnOf[E, T any](name string, pick func(*E) *T, values ...T) column[E] {
 	f := query.FieldOf(pick)
 	_, isText := any(values[0]).(string)
 	return column[E]{name, isText, f.Asc(), f.Desc(), func(r *rand.Rand) (query.Condition[E], string) {
-		v, other, n := one(r, values...), one(r, values...), r.IntN(7)
+		v := one(r, values...)
+		other := one(r, values...)
+		n := r.IntN(7)
 		if strings.HasPrefix(sql(v), "NULL") {
 			n %= 3
 		}
+
 		equals := func(v T) string { return name + " IS NOT DISTINCT FROM " + sql(v) }
 		switch n {
 		case 0:
@@ -109,6 +119,7 @@ func columnOf[E, T any](name string, pick func(*E) *T, values ...T) column[E] {
 		case 2:
 			return f.In(v, other), equals(v) + " OR " + equals(other)
 		}
+
 		compare := []func(T) query.Condition[E]{f.Lt, f.Le, f.Gt, f.Ge}[n-3]
 		return compare(v), fmt.Sprintf("(%s %s %s) IS TRUE", name, []string{"<", "<=", ">", ">="}[n-3], sql(v))
 	}}
@@ -152,6 +163,7 @@ func drawCondition[E any](r *rand.Rand, columns []column[E], depth int) (query.C
 	if depth == 0 || n < 2 {
 		return one(r, columns...).condition(r)
 	}
+
 	a, inSQL := drawCondition(r, columns, depth-1)
 	b, other := drawCondition(r, columns, depth-1)
 	switch n {
@@ -160,6 +172,7 @@ func drawCondition[E any](r *rand.Rand, columns []column[E], depth int) (query.C
 	case 3:
 		return query.Or(a, b), "(" + inSQL + ") OR (" + other + ")"
 	}
+
 	return query.Not(a), "NOT (" + inSQL + ")"
 }
 
@@ -168,34 +181,48 @@ const rootCollation = ` COLLATE "und-x-icu"`
 
 // drawOrder returns an order by the column, with some of its options.
 func (c column[E]) drawOrder(descending bool, r *rand.Rand) (query.Order[E], string) {
-	order, name, direction, nulls := c.asc, c.name, " ASC", " NULLS FIRST"
+	order := c.asc
+	name := c.name
+	direction := " ASC"
+	nulls := " NULLS FIRST"
 	if descending {
-		order, direction, nulls = c.desc, " DESC", " NULLS LAST"
+		order = c.desc
+		direction = " DESC"
+		nulls = " NULLS LAST"
 	}
+
 	if c.isText && r.IntN(2) == 0 {
-		order, name = order.Alphabetical(), name+rootCollation
+		order = order.Alphabetical()
+		name = name + rootCollation
 	}
+
 	switch r.IntN(3) {
 	case 0:
-		order, nulls = order.NullsFirst(), " NULLS FIRST"
+		order = order.NullsFirst()
+		nulls = " NULLS FIRST"
 	case 1:
-		order, nulls = order.NullsLast(), " NULLS LAST"
+		order = order.NullsLast()
+		nulls = " NULLS LAST"
 	}
+
 	return order, name + direction + nulls
 }
 
 // drawQuery returns the query of a seed, and a statement that prints all its rows on one line.
 func drawQuery[E any](seed int, columns []column[E]) (q query.Query[E], statement string) {
-	r, options := rand.New(rand.NewPCG(uint64(seed), 1)), rand.New(rand.NewPCG(uint64(seed), 3))
+	r := rand.New(rand.NewPCG(uint64(seed), 1))
+	options := rand.New(rand.NewPCG(uint64(seed), 3))
 	condition, where := drawCondition(r, columns, 3)
 	var order []query.Order[E]
 	orderBy := ""
 	for range r.IntN(4) {
 		if c := one(r, columns...); c.name != "" {
 			o, inSQL := c.drawOrder(r.IntN(2) != 0, options)
-			order, orderBy = append(order, o), orderBy+inSQL+", "
+			order = append(order, o)
+			orderBy = orderBy + inSQL + ", "
 		}
 	}
+
 	statement = "SELECT coalesce(jsonb_agg(" + wholeRow + " ORDER BY " + orderBy + "id), '[]') FROM items WHERE " + where + ";\n"
 	return query.Where(condition).OrderBy(order...).Size(sizeOf(seed)), statement
 }

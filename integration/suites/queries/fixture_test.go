@@ -51,9 +51,11 @@ func watch[E any](ctx context.Context, s *query.Source[E], q query.Query[E]) *wa
 	go s.Watch(ctx, q)(func(page query.Page[E], err error) bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.pages, w.err = append(w.pages, page), err
+		w.pages = append(w.pages, page)
+		w.err = err
 		return true
 	})
+
 	return w
 }
 
@@ -94,7 +96,8 @@ type events struct {
 }
 
 func (a api) watch(ctx context.Context, path, body string) *events {
-	r, e := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body)), &events{ResponseRecorder: httptest.NewRecorder()}
+	r := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body))
+	e := &events{ResponseRecorder: httptest.NewRecorder()}
 	r.Header.Set("Accept", "text/event-stream")
 	go a.ServeHTTP(e, r)
 	return e
@@ -103,9 +106,11 @@ func (a api) watch(ctx context.Context, path, body string) *events {
 func (e *events) Write(b []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if _, data, isEvent := strings.Cut(string(b), "data: "); isEvent {
 		e.data = append(e.data, strings.TrimSpace(data))
 	}
+
 	return len(b), nil
 }
 
@@ -125,7 +130,8 @@ func checkPages[E any](t *testing.T, want []E, about string, size int, read func
 	for rest, after := want, ""; ; rest = rest[size:] {
 		page := read(after)
 		checkPage(t, page, rest, len(want), about, size)
-		if after = page.Next; after == "" {
+		after = page.Next
+		if after == "" {
 			return
 		}
 	}

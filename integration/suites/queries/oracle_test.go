@@ -37,24 +37,35 @@ func history(seed int) (all []change) {
 func answers[E any](t *testing.T, columns []column[E]) [][][]Record {
 	var script strings.Builder
 	script.WriteString(createTable)
+
 	for seed := range *seeds {
 		_, statement := drawQuery(seed, columns)
 		script.WriteString("TRUNCATE items;\n")
+
 		for i, c := range history(seed) {
-			if script.WriteString(c.sql()); i >= earlier {
+			script.WriteString(c.sql())
+			if i >= earlier {
 				script.WriteString(statement)
 			}
 		}
 	}
-	lines, all, paged := askPostgres(t, script.String()), make([][][]Record, *seeds), 0
+
+	lines := askPostgres(t, script.String())
+	all := make([][][]Record, *seeds)
+	paged := 0
 	require.Len(t, lines, *seeds*later)
+
 	for i, line := range lines {
-		seed, found := i/later, []Record{}
+		seed := i / later
+		found := []Record{}
 		require.NoError(t, json.Unmarshal([]byte(line), &found), line)
-		if all[seed] = append(all[seed], found); len(found) > sizeOf(seed) {
+		all[seed] = append(all[seed], found)
+
+		if len(found) > sizeOf(seed) {
 			paged++
 		}
 	}
+
 	t.Logf("%d answers, of which %d have several pages", len(lines), paged)
 	require.Greater(t, paged, len(lines)/10)
 	return all
@@ -67,17 +78,21 @@ type writer struct {
 }
 
 func (w writer) write(t *testing.T, at variable.Place, c change) {
-	ctx, id := t.Context(), c.Item.ID
+	ctx := t.Context()
+	id := c.Item.ID
 	var added, removed []Item
 	if old, had := w.items[id]; had {
 		removed = append(removed, old)
 	}
-	if delete(w.items, id); c.removes {
+
+	delete(w.items, id)
+	if c.removes {
 		require.NoError(t, Records.At(at, w.key).Remove(ctx, id))
 	} else {
 		w.items[id], added = c.Item, append(added, c.Item)
 		require.NoError(t, Records.At(at, w.key).Set(ctx, id, c.Record))
 	}
+
 	require.NoError(t, Items.At(at, w.key).Change(ctx, added, removed))
 }
 
@@ -97,6 +112,7 @@ func (s shape[E]) rows(seed, step int, inJSON bool) []E {
 		}
 		all = append(all, s.rowOf(r))
 	}
+
 	return all
 }
 
@@ -140,9 +156,11 @@ func (i *Item) UnmarshalJSON(b []byte) error {
 		Cents, Count json.Number
 		Secret       string
 	}{plain: (*plain)(i)}
+
 	if err := json.Unmarshal(b, &shown); err != nil {
 		return err
 	}
+
 	i.Cents, i.Count, i.Secret = must(shown.Cents.Int64()), must(strconv.ParseUint(string(shown.Count), 10, 64)), shown.Secret
 	return nil
 }
@@ -156,9 +174,11 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 		Tags []string
 		Due  *int32
 	}
+
 	if err := json.Unmarshal(b, &shown); err != nil {
 		return err
 	}
+
 	rate, err := strconv.ParseFloat(strings.Trim(string(shown.Rate), `"`), 64)
 	*r = Record{Item: shown.Item, At: shown.At.UTC(), Rate: rate, Tags: append([]string(nil), shown.Tags...), Due: shown.Due}
 	return err
@@ -166,23 +186,29 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 
 func TestResultsEqualThoseOfPostgreSQL(t *testing.T) {
 	t.Parallel()
+
 	items := shape[Item]{itemColumns, answers(t, itemColumns), func(r Record) Item { return r.Item }}
 	records := shape[Record]{viewColumns, answers(t, viewColumns), func(r Record) Record { return r }}
 	entries := shape[recordEntry]{mapColumns, records.answers, func(r Record) recordEntry { return recordEntry{Key: r.Item.ID, Value: r} }}
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 3, Grains())
-		silo, a, d := c.Silo(0), apiOf(c, 1), device(c)
+		silo := c.Silo(0)
+		a := apiOf(c, 1)
+		d := device(c)
 		for seed := range *seeds {
 			ctx, cancel := context.WithCancel(t.Context())
-			online, offline := writer{fmt.Sprint("silo", seed), map[string]Item{}}, writer{fmt.Sprint("device", seed), map[string]Item{}}
+			online := writer{fmt.Sprint("silo", seed), map[string]Item{}}
+			offline := writer{fmt.Sprint("device", seed), map[string]Item{}}
 			changes := history(seed)
 			for _, change := range changes[:earlier] {
 				online.write(t, silo, change)
 				offline.write(t, silo, change)
 			}
+
 			settle()
 			require.NoError(t, d.Hold(ctx, Records.At(d, offline.key), Items.At(d, offline.key)))
 			d.Disconnect()
+
 			checkers := []checker{
 				entries.inGo(ctx, t, seed, query.At(silo, Records, online.key)),
 				records.inGo(ctx, t, seed, query.In(silo, Filed, online.key)),
@@ -193,26 +219,31 @@ func TestResultsEqualThoseOfPostgreSQL(t *testing.T) {
 				records.inGo(ctx, t, seed, query.In(d.Local(), Filed, offline.key)),
 				items.inGo(ctx, t, seed, query.At(d, Items, offline.key)),
 			}
+
 			checkAll := func(step int) {
 				settle()
 				for i, check := range checkers {
 					check(step, fmt.Sprintf("seed %d, change %d, reader %d:", seed, step, i))
 				}
 			}
+
 			for step, change := range changes[earlier:] {
 				online.write(t, silo, change)
 				offline.write(t, d, change)
 				checkAll(step)
 			}
+
 			require.GreaterOrEqual(t, d.Status().Pending, later)
 			d.Connect()
 			require.NoError(t, d.Flush(ctx))
 			checkAll(later - 1)
 			cancel()
 			d.Release(Records.At(d, offline.key), Items.At(d, offline.key))
+
 			for id := range online.items { // The view stays small.
 				online.write(t, silo, change{Record{Item: Item{ID: id}}, true})
 			}
+
 			for id := range offline.items {
 				offline.write(t, silo, change{Record{Item: Item{ID: id}}, true})
 			}
@@ -226,10 +257,12 @@ func TestNamesSortAsInPostgreSQL(t *testing.T) {
 		"Nguyễn|Nguyen|Đặng|Dang|İpek|Ivan|Çelik|Čapek|Cruz|3M|10cc|_draft|#1|(none)|$5|🙂|Άννα|Βασίλης|αλέξης|Ωρίων|"+
 		"Андрей|ёлка|Елена|Жанна|Иван|Йосиф|Игорь|Ірина|Євген|Ґалаґан|Јован|Љубица|Яна|דוד|אברהם|"+
 		"أحمد|بابک|پدرام|تارا|چنگیز|حسن|کاوه|گیتی|لیلا|अमित|राज|김민준|이서연|あきら|カズ|さくら|中村|田中", "|")
+
 	var values []string
 	for _, name := range names {
 		values = append(values, "("+sql(name)+")")
 	}
+
 	want := askPostgres(t, "SELECT name FROM (VALUES "+strings.Join(values, ",")+") AS t(name) ORDER BY name"+rootCollation+";")
 	simulated(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
 		require.NoError(t, Tags.On(c).Add(t.Context(), names...))

@@ -133,7 +133,8 @@ func TestATypeAssertionWorksWhereThePackageKnowsTheKind(t *testing.T) {
 
 func TestAReceiverCallsAKindThatItDoesNotKnow(t *testing.T) {
 	onSilos(t, func(t *testing.T, c *graintest.Cluster) {
-		ctx, client := t.Context(), bareClient(c)
+		ctx := t.Context()
+		client := bareClient(c)
 		shop := passThrough(t, client, shops.GetShop(c, 7))
 		require.NotImplements(t, (*shops.Shop)(nil), shop)
 		require.Equal(t, "retail.Store/7", fmt.Sprint(shop))
@@ -173,7 +174,8 @@ func TestAReceiverCallsAKindThatItDoesNotKnow(t *testing.T) {
 func TestAReminderIsSetAndClearedThroughAnEmbeddedInterface(t *testing.T) {
 	onSilos(t, func(t *testing.T, c *graintest.Cluster) {
 		for i, caller := range []grains.Caller{c, c.Silo(0), bareClient(c)} {
-			kept, cleared := references.GetBusiness(caller, int64(i)), shops.GetShop(caller, int64(i))
+			kept := references.GetBusiness(caller, int64(i))
+			cleared := shops.GetShop(caller, int64(i))
 			soon := grains.At(time.Now().Add(5 * time.Second))
 
 			require.NoError(t, references.SetAccountPayInterest(t.Context(), kept, soon))
@@ -211,7 +213,8 @@ func TestASessionCannotPassAnotherKind(t *testing.T) {
 	onSilos(t, func(t *testing.T, c *graintest.Cluster) {
 		device, err := c.Device("alice").Online(t.Context())
 		require.NoError(t, err)
-		bank, business := references.GetBank(device, "b"), references.GetBusiness(device, 7)
+		bank := references.GetBank(device, "b")
+		business := references.GetBusiness(device, 7)
 
 		require.ErrorIs(t, bank.Pay(t.Context(), business, 1), grains.ErrDenied)
 		require.ErrorIs(t, bank.PayLater(t.Context(), business, 1), grains.ErrDenied)

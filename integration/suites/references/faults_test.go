@@ -17,7 +17,8 @@ func TestTheFaultDropsTheKindOfAReference(t *testing.T) {
 	defer func() { require.NoError(t, faults.Set(faults.None)) }()
 
 	nobody := wire.NewCaller(nil)
-	business, private := GetBusiness(nobody, 7), GetAccount(nobody, 7)
+	business := GetBusiness(nobody, 7)
+	private := GetAccount(nobody, 7)
 
 	require.Equal(t, AccountRefType().Put(nil, private), AccountRefType().Put(nil, business))
 	require.Equal(t, private.GrainID(), AccountRefType().Bind(wire.Of(nobody), business).GrainID())

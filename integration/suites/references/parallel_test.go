@@ -72,8 +72,14 @@ func TestParallelJoinsErrorsInOrder(t *testing.T) {
 		began := time.Now()
 
 		err := grains.Parallel(t.Context(),
-			func(context.Context) error { time.Sleep(2 * time.Second); return first },
-			func(context.Context) error { time.Sleep(3 * time.Second); return nil },
+			func(context.Context) error {
+				time.Sleep(2 * time.Second)
+				return first
+			},
+			func(context.Context) error {
+				time.Sleep(3 * time.Second)
+				return nil
+			},
 			func(context.Context) error { return second })
 
 		require.EqualError(t, err, "first\nsecond")

@@ -32,10 +32,12 @@ func TestOnlySilosUseTheBuiltInVariables(t *testing.T) {
 			c.Authorize = func(context.Context, wire.Access) error { return nil }
 			c.AuthorizeRead = func(context.Context, wire.Reading) error { return nil }
 		}
-		eu, us := w.start("eu", 1, allowAll, withLogins), w.start("us", 1)
+		eu := w.start("eu", 1, allowAll, withLogins)
+		us := w.start("us", 1)
 		eu.comment("wine", 1)
 		w.awaitTotal(1, us)
-		family, quiet := builtIn("martinelli.logins"), slog.New(slog.DiscardHandler)
+		family := builtIn("martinelli.logins")
+		quiet := slog.New(slog.DiscardHandler)
 		kinds := []grains.Kind{variable.SetKindBy(family, wire.StringCodec[string]())}
 
 		client := must(eu.network.Connect(w.ctx, cluster.Config{Silos: eu.configs[0].Join, Grains: kinds, Logger: quiet}))
@@ -89,17 +91,21 @@ func TestNoBuiltInVariableIsWrittenBesideAnEarlierRelease(t *testing.T) {
 			}
 			return nonce
 		}, bytes.Clone)
-		eu, us := w.start("eu", 1, withLogins, release), w.start("us", 1, withLogins, release)
+
+		eu := w.start("eu", 1, withLogins, release)
+		us := w.start("us", 1, withLogins, release)
 		deploy := func(upgrade bool) {
 			upgraded.Store(upgrade)
 			us.stop(0)
 			require.NoError(t, us.startSilo(0))
 		}
+
 		stored := func(kind string) int { return must(builtIn(kind).At(eu.silos[0], "").Len(w.ctx)) }
 		w.settle()
 		ada := w.principal(w.signIn("Ada"), eu)
 		_, err := eu.eraseLogins(w.principal(w.signIn("Bob"), eu))
 		require.ErrorContains(t, err, "region us has an earlier release")
+
 		eu.awaitTrouble("revocations are not exchanged")
 		for _, kind := range []string{"martinelli.logins", "martinelli.revocations"} {
 			_, err := builtIn(kind).At(eu.silos[0], "").Len(w.ctx)
@@ -110,6 +116,7 @@ func TestNoBuiltInVariableIsWrittenBesideAnEarlierRelease(t *testing.T) {
 		w.settle()
 		eu.awaitHealth()
 		require.Equal(t, ada, w.principal(w.signIn("Ada"), us))
+
 		sent := stored("martinelli.revocations")
 		require.NotZero(t, sent)
 

@@ -20,7 +20,9 @@ import (
 func TestTheWritesOfADeadRegionArePassedOn(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
 		w.cut("eu", "asia")
-		eu, us, asia := w.start("eu", 1), w.start("us", 3), w.start("asia", 3)
+		eu := w.start("eu", 1)
+		us := w.start("us", 3)
+		asia := w.start("asia", 3)
 		w.cut("us", "asia")
 		eu.comment("eu", 3)
 		w.awaitTotal(3, us)
@@ -49,6 +51,7 @@ func TestANewRegionWaitsForItsStates(t *testing.T) {
 		us := w.start("us", 3, onDisk)
 		short, cancel := context.WithTimeout(w.ctx, time.Second)
 		defer cancel()
+
 		require.ErrorIs(t, Total.On(us).Add(short, 100), grains.ErrNotExecuted)
 		require.NoError(t, Visits.On(us).Add(w.ctx, 1))
 		eu.comment("meanwhile", 1)
@@ -56,9 +59,11 @@ func TestANewRegionWaitsForItsStates(t *testing.T) {
 		began := time.Now()
 		long, cancel := context.WithTimeout(w.ctx, time.Minute)
 		defer cancel()
+
 		require.GreaterOrEqual(t, must(Total.On(us.silos[1]).Value(long)), int64(20))
 		require.Greater(t, time.Since(began), 6*time.Second, "the transfer has outlasted the wait for an answer")
 		require.ErrorIs(t, Comments.At(us, "long0").Add(w.ctx, "again"), variable.ErrDeleted)
+
 		us.comment("us", 1)
 		w.awaitTotal(22, eu, us)
 		require.Equal(t, 21, us.wines())
@@ -67,10 +72,12 @@ func TestANewRegionWaitsForItsStates(t *testing.T) {
 
 // apart starts two regions, cuts them off from each other, and has eu write more than its log holds.
 func (w *world) apart(changes ...func(*silo.Config)) (eu, us *region) {
-	eu, us = w.start("eu", 1, shortLog), w.start("us", 3, changes...)
+	eu = w.start("eu", 1, shortLog)
+	us = w.start("us", 3, changes...)
 	w.awaitTotal(0, eu, us)
 	w.cut("eu", "us")
 	eu.fill()
+
 	return eu, us
 }
 
@@ -78,6 +85,7 @@ func (w *world) apart(changes ...func(*silo.Config)) (eu, us *region) {
 func (r *region) requireServing(want int64, lasting time.Duration) {
 	r.w.t.Helper()
 	synctest.Wait() // until all silos have applied what is committed
+
 	for end := time.Now().Add(lasting); time.Now().Before(end); time.Sleep(time.Second / 2) {
 		began := time.Now()
 		require.Equal(r.w.t, want, must(Total.On(r).Value(r.w.ctx)))
@@ -107,16 +115,19 @@ func TestARegionThatWasCutOffServesDuringATransfer(t *testing.T) {
 // Each needs the states of the other. One restarts its silos during the cut.
 func TestRegionsThatWereApartBeyondTheirLogs(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 3, onDisk, shortLog), w.start("us", 3, onDisk, shortLog)
+		eu := w.start("eu", 3, onDisk, shortLog)
+		us := w.start("us", 3, onDisk, shortLog)
 		eu.comment("before", 2)
 		w.awaitTotal(2, us)
 		w.cut("eu", "us")
 		require.NoError(t, Comments.At(us, "before0").Remove(w.ctx, "fine"))
+
 		eu.comment("eu", 40)
 		us.comment("us", 40)
 		require.NoError(t, us.restart(us.leader(), func(*silo.Config) {}))
 		w.heal()
 		w.awaitTotal(82, eu, us)
+
 		for _, r := range []*region{eu, us} {
 			w.eventually("all comments are there", func() bool { return r.wines() == 81 })
 		}
@@ -134,16 +145,25 @@ func TestARestoredRegionGetsItsLaterWritesBack(t *testing.T) {
 		var s variable.Session
 		require.NoError(t, Tags.On(eu).Add(variable.WithSession(w.ctx, &s), "after"))
 		require.True(t, must(Tags.On(us).Contains(variable.WithSession(w.ctx, &s), "after")))
+
 		eu.destroy()
 
 		w.cut("eu", "us")
 		must(cluster.RestoreBackup(backup, dir))
-		eu = w.start("eu", 1, func(c *silo.Config) { c.Join, c.DataDir, c.Memory, c.Ledgers = "", dir, nil, 2 })
+
+		eu = w.start("eu", 1, func(c *silo.Config) {
+			c.Join = ""
+			c.DataDir = dir
+			c.Memory = nil
+			c.Ledgers = 2
+		})
 		require.EqualValues(t, 2, must(Total.On(eu).Value(w.ctx)))
 		require.NoError(t, Tags.On(eu).Add(w.ctx, "restored"), "under the old name it would get the dot of the later tag")
 		require.Equal(t, 3, must(GetAuthor(eu, "ada").Comment(w.ctx, "restored", "fine")))
+
 		w.heal()
 		w.awaitTotal(6, eu, us)
+
 		for _, r := range []*region{eu, us} {
 			require.Equal(t, []string{"after", "before", "restored"}, sorted(Tags.On(r).All(variable.WithSession(w.ctx, &s))))
 		}
@@ -152,13 +172,15 @@ func TestARestoredRegionGetsItsLaterWritesBack(t *testing.T) {
 
 func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1), w.start("us", 3, without("motto"))
+		eu := w.start("eu", 1)
+		us := w.start("us", 3, without("motto"))
 		eu.comment("before", 1)
 		inSession := variable.WithSession(w.ctx, new(variable.Session))
 		require.NoError(t, Motto.On(eu).Set(inSession, "new"))
 		eu.comment("after", 1)
 		us.comment("us", 1)
 		w.awaitTotal(3, eu)
+
 		for i := range us.silos {
 			time.Sleep(8 * time.Second)
 			require.EqualValues(t, 2, must(Total.On(us.silos[i]).Value(w.ctx)), "nothing passes the write that %d silos lack", 3-i)
@@ -167,6 +189,7 @@ func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
 				require.ErrorAs(t, Motto.On(us.silos[0]).Set(w.ctx, "early"), new(*variable.NotEverywhere))
 			}
 		}
+
 		w.awaitTotal(3, us)
 		for _, s := range us.silos { // one that has just started may be behind the silo that has shown the total
 			motto, _, err := Motto.On(s).Value(inSession)
@@ -178,7 +201,11 @@ func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
 func TestAClusterIsLinkedLater(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		var settings *silo.Region
-		eu := w.start("eu", 1, func(c *silo.Config) { settings, c.Region = c.Region, nil })
+		eu := w.start("eu", 1, func(c *silo.Config) {
+			settings = c.Region
+			c.Region = nil
+		})
+
 		eu.comment("alone", 2)
 		us := w.start("us", 1)
 		eu.configs[0].Region = settings
@@ -196,9 +223,11 @@ func TestATransferThatAlwaysFailsHoldsNobodyUp(t *testing.T) {
 		require.NoError(t, Motto.On(eu).Set(w.ctx, "new"))
 		w.heal()
 		us.requireServing(0, 45*time.Second)
+
 		for i := range us.silos {
 			require.NoError(t, us.restart(i, without("")))
 		}
+
 		w.awaitTotal(20, us)
 	})
 }
@@ -212,6 +241,7 @@ func TestADeltaThatDoesNotDecodePausesTheLink(t *testing.T) {
 			c.Grains = slices.DeleteFunc(c.Grains, func(k grains.Kind) bool { return k.Name() == "long-tags" })
 			c.Grains = append(c.Grains, variable.CounterKind(variable.Counter("tags", variable.Global)))
 		})
+
 		w.awaitTotal(0, us) // a new region whose link pauses would not serve
 		eu.comment("before", 1)
 		require.NoError(t, Tags.On(eu).Add(w.ctx, "no number"))

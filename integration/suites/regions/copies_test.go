@@ -28,7 +28,12 @@ func (r *region) fromBackup() func(*silo.Config) {
 	backup, dir := r.w.t.TempDir(), r.w.t.TempDir()
 	must(r.operator.Backup(r.w.ctx, backup, cluster.BackupOptions{}))
 	must(cluster.RestoreBackup(backup, dir))
-	return func(c *silo.Config) { c.Join, c.DataDir, c.Memory = "", dir, nil }
+
+	return func(c *silo.Config) {
+		c.Join = ""
+		c.DataDir = dir
+		c.Memory = nil
+	}
 }
 
 // fromDisk restarts the only silo, and returns what starts another from a copy of its directory.
@@ -37,7 +42,10 @@ func (r *region) fromDisk() func(*silo.Config) {
 	r.stop(0)
 	require.NoError(r.w.t, os.CopyFS(dir, os.DirFS(r.configs[0].DataDir)))
 	require.NoError(r.w.t, r.startSilo(0))
-	return func(c *silo.Config) { c.DataDir, c.Memory = dir, nil }
+	return func(c *silo.Config) {
+		c.DataDir = dir
+		c.Memory = nil
+	}
 }
 
 func TestASecondClusterUnderOneNameIsAWarningOnBothSides(t *testing.T) {
@@ -82,10 +90,12 @@ func TestARegionWhoseWritesNobodyFetchesWarns(t *testing.T) {
 		eu, us := w.start("eu", 1), w.start("us", 1)
 		eu.awaitHealth()
 		require.NoError(t, us.restart(0, func(c *silo.Config) { c.Region.Addresses = map[string]string{"eu": "https://nowhere"} }))
+
 		for range 28 {
 			require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 			time.Sleep(10 * time.Second)
 		}
+
 		eu.awaitTrouble(notFetched)
 		us.awaitTrouble(notFetching)
 		require.NoError(t, us.restart(0, func(c *silo.Config) { c.Region.Addresses = eu.configs[0].Region.Addresses }))
@@ -97,8 +107,10 @@ func TestARegionWhoseWritesNobodyFetchesWarns(t *testing.T) {
 // The regions write all the time, each frame takes longer than the clocks may differ, and a load balancer ends each stream.
 func TestAHealthyDeploymentWarnsOfNoCopyAndNoClock(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, balanced(25*time.Second)), w.start("us", 3, balanced(25*time.Second))
+		eu := w.start("eu", 1, balanced(25*time.Second))
+		us := w.start("us", 3, balanced(25*time.Second))
 		w.locked(func() { w.delay = 3 * time.Second })
+
 		write := func(seconds int) {
 			for range seconds / 2 {
 				require.NoError(t, Total.On(eu.silos[0]).Add(w.ctx, 1))
@@ -106,6 +118,7 @@ func TestAHealthyDeploymentWarnsOfNoCopyAndNoClock(t *testing.T) {
 				time.Sleep(2 * time.Second)
 			}
 		}
+
 		write(280)
 		require.NoError(t, us.restart(us.leader(), func(*silo.Config) {}))
 		write(20)
@@ -116,6 +129,7 @@ func TestAHealthyDeploymentWarnsOfNoCopyAndNoClock(t *testing.T) {
 		eu.destroy()
 		eu = w.start("eu", 1, restored)
 		write(90)
+
 		for _, text := range []string{"does not fetch", "are not fetched", "its clock"} {
 			require.NotContains(t, w.logged(), text)
 		}

@@ -29,7 +29,10 @@ const erasedKey, erasedText, keptText = "Kq7Zx2Vw9Jb4Ym", "Hd5Fp8Lc3Gt6Rn1Ws", "
 
 // inDirectory gives each silo a real one.
 func inDirectory(t *testing.T) func(*silo.Config) {
-	return func(c *silo.Config) { c.DataDir, c.Memory = t.TempDir(), nil }
+	return func(c *silo.Config) {
+		c.DataDir = t.TempDir()
+		c.Memory = nil
+	}
 }
 
 func (r *region) erase(kind, key string) (cluster.Erasure, error) {
@@ -40,9 +43,11 @@ func (r *region) erase(kind, key string) (cluster.Erasure, error) {
 func (r *region) filesWith(text string) (found []string) {
 	dirs := []string{r.w.t.TempDir()}
 	must(r.operator.Backup(r.w.ctx, dirs[0], cluster.BackupOptions{}))
+
 	for _, c := range r.configs {
 		dirs = append(dirs, c.DataDir)
 	}
+
 	for _, dir := range dirs {
 		_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // files come and go
 			if b, _ := os.ReadFile(path); bytes.Contains(b, []byte(text)) {
@@ -51,6 +56,7 @@ func (r *region) filesWith(text string) (found []string) {
 			return nil
 		})
 	}
+
 	return found
 }
 
@@ -60,13 +66,16 @@ func (r *region) erasuresDue() (regions []string) {
 			regions = append(regions, l.Region)
 		}
 	}
+
 	return regions
 }
 
 // One region is cut off, and writes the variable meanwhile. The log for it has more deltas than one deletion takes out.
 func TestAnErasureReachesTheFilesOfAllRegions(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
-		eu, us, asia := w.start("eu", 1, inDirectory(t)), w.start("us", 3, inDirectory(t)), w.start("asia", 1, inDirectory(t))
+		eu := w.start("eu", 1, inDirectory(t))
+		us := w.start("us", 3, inDirectory(t))
+		asia := w.start("asia", 1, inDirectory(t))
 		must(GetAuthor(eu, "ada").Comment(w.ctx, erasedKey, erasedText))
 		must(GetAuthor(eu, "ada").Comment(w.ctx, "kept", keptText))
 		w.awaitTotal(2, us, asia)
@@ -184,6 +193,7 @@ func TestAnErasureSucceedsAfterAWriteWithAnID(t *testing.T) {
 		for _, r := range []*region{eu, us} {
 			require.NoError(t, Total.On(r).AddOnce(w.ctx, new(variable.Once), 1))
 		}
+
 		_, err := eu.erase("comments", "wine")
 		require.NoError(t, err)
 	})
@@ -192,9 +202,11 @@ func TestAnErasureSucceedsAfterAWriteWithAnID(t *testing.T) {
 // A run of the process hangs, so the process cannot retire.
 func TestARegionConfirmsOnlyWhenItsProcessesHaveRetired(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		noted, released := variable.Set[string]("noted"), make(chan struct{})
+		noted := variable.Set[string]("noted")
+		released := make(chan struct{})
 		release := sync.OnceFunc(func() { close(released) })
 		defer release()
+
 		notes := dataflow.ForEach("note-wines", Comments, func(ctx context.Context, turn *dataflow.Turn, wine string) error {
 			hangs, err := Comments.At(turn, wine).Contains(ctx, "hang")
 			if hangs {
@@ -202,6 +214,7 @@ func TestARegionConfirmsOnlyWhenItsProcessesHaveRetired(t *testing.T) {
 			}
 			return errors.Join(err, noted.On(turn).Assign(ctx, slices.Values([]string{"a wine"})))
 		})
+
 		eu := w.start("eu", 1)
 		us := w.start("us", 3, inDirectory(t), func(c *silo.Config) { c.Grains = append(c.Grains, notes.Kind(), variable.SetKind(noted, codecString)) })
 		require.NoError(t, Comments.At(eu, erasedKey).Add(w.ctx, erasedText))
@@ -212,6 +225,7 @@ func TestARegionConfirmsOnlyWhenItsProcessesHaveRetired(t *testing.T) {
 		done, err := eu.erase("comments", erasedKey)
 		require.ErrorIs(t, err, cluster.ErrNotErased)
 		require.Equal(t, []string{"us"}, done.Regions.Unconfirmed)
+
 		us.awaitTrouble("an erasure of another region is not carried out")
 		release()
 		w.eventually("us has confirmed", func() bool { return len(eu.erasuresDue()) == 0 })
@@ -253,6 +267,7 @@ func TestARegionConfirmsWhileItsFamilyIsWritten(t *testing.T) {
 				_ = Comments.At(us.silos[0], "busy").Change(ctx, []string{long}, nil) // the last one is cancelled
 			}
 		})
+
 		_, err := eu.erase("comments", erasedKey)
 		stop()
 		writing.Wait()
@@ -270,6 +285,7 @@ func TestAnErasureRemovesTheBytesOfADroppedFamily(t *testing.T) {
 		eu.stop(0)
 		require.NoError(t, eu.restart(0, without("comments")))
 		require.NoError(t, eu.operator.DropGlobal(w.ctx, "comments"))
+
 		time.Sleep(5 * time.Second)
 		require.NotEmpty(t, eu.filesWith(erasedText))
 		must(eu.erase("Author", "ada"))
@@ -288,6 +304,7 @@ func TestARegionThatCannotConfirmReplacesNoFiles(t *testing.T) {
 		require.ErrorContains(t, err, "region us has not confirmed")
 		require.NotContains(t, w.logged(), "replaces its files")
 		require.NoError(t, os.Remove(former))
+
 		w.eventually("us has confirmed", func() bool { return len(eu.erasuresDue()) == 0 })
 		require.Contains(t, w.logged(), "replaces its files")
 	})
@@ -300,6 +317,7 @@ func TestAnEarlierCommandDoesNotReportSuccess(t *testing.T) {
 		eu.comment("wine", 1)
 		node := must(actor.Start(actor.Config{Addr: "operator:2", Network: eu.network.Messages, Logger: eu.configs[0].Logger}))
 		defer node.Stop(w.ctx)
+
 		sweep := `{"erase": {"step": "sweep", "grains": [{"kind": "comments", "key": "d2luZTA="}]}}`
 		reply := must(node.Request(w.ctx, eu.silos[0].Addr(), link.ServiceRecords, []byte(sweep)))
 		require.Contains(t, string(reply), `"remains":["other regions have not confirmed`)

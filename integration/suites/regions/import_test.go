@@ -27,7 +27,7 @@ func pricesOf(n, size int) cluster.Record {
 	return cluster.Record{Kind: "prices", Value: []byte("[" + strings.Join(entries, ",") + "]")}
 }
 
-// hasPrice says whether the region has the entry of pricesOf with an index.
+// hasPrice reports whether the region has the entry of pricesOf with an index.
 func (r *region) hasPrice(i int) bool {
 	_, held, err := Prices.On(r).Get(r.w.ctx, fmt.Sprintf("%02d", i))
 	return held && err == nil
@@ -41,6 +41,7 @@ func TestAnImportKeepsToTheLimitOfGlobalWrites(t *testing.T) {
 		_, err := data.CheckImport(w.ctx, []cluster.Record{pricesOf(1, 2<<20)}, cluster.PutOptions{})
 		require.ErrorContains(t, err, "the limit for a global variable")
 		require.Equal(t, cluster.Created, must(data.Import(w.ctx, []cluster.Record{pricesOf(3, 800<<10)}, cluster.PutOptions{}))[0].Outcome)
+
 		w.eventually("the import has arrived", func() bool { return us.hasPrice(0) && us.hasPrice(2) })
 	})
 }
@@ -50,17 +51,22 @@ func TestAnImportWhoseSiloFailsBetweenWritesCanBeCompleted(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		small := func(c *silo.Config) { c.MaxMessage = 64 << 10 }
 		eu, us := w.start("eu", 3, small), w.start("us", 1, small)
-		data, whole := must(eu.operator.Data(w.ctx)), []cluster.Record{pricesOf(entries, 48<<10)}
+		data := must(eu.operator.Data(w.ctx))
+		whole := []cluster.Record{pricesOf(entries, 48<<10)}
+
 		var asked atomic.Value
 		eu.network.Messages.Tamper(func(from, to string, service actor.Service) (bool, time.Duration) {
 			if from == "operator:1" && service == link.ServiceRecords {
 				asked.Store(to)
 			}
+
 			if strings.HasPrefix(from, "eu-") && strings.HasPrefix(to, "eu-") {
 				return false, 50 * time.Millisecond
 			}
+
 			return false, 0
 		})
+
 		var results []cluster.PutResult
 		var err error
 		var importing sync.WaitGroup
@@ -76,6 +82,7 @@ func TestAnImportWhoseSiloFailsBetweenWritesCanBeCompleted(t *testing.T) {
 		results = must(data.CheckImport(w.ctx, rest, cluster.PutOptions{Create: true}))
 		require.Equal(t, []cluster.PutOutcome{cluster.Unchanged, cluster.Created}, []cluster.PutOutcome{results[0].Outcome, results[entries-1].Outcome})
 		require.Equal(t, cluster.Replaced, must(data.Import(w.ctx, whole, cluster.PutOptions{Overwrite: true}))[0].Outcome)
+
 		for i := range entries {
 			w.eventually("the import has arrived", func() bool { return us.hasPrice(i) })
 		}

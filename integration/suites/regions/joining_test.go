@@ -28,15 +28,19 @@ func isReady(s *silo.Silo) bool {
 func (r *region) requireReady(want bool) {
 	t := r.w.t
 	t.Helper()
+
 	synctest.Wait() // until all silos have applied what is committed
 	for _, s := range r.silos {
 		if s == nil {
 			continue
 		}
+
 		require.Equal(t, want, isReady(s))
 		short, cancel := context.WithTimeout(r.w.ctx, time.Second)
 		_, err := Tags.On(s).Contains(short, "x")
-		if cancel(); want {
+		cancel()
+
+		if want {
 			require.NoError(t, err)
 		} else {
 			require.ErrorIs(t, err, grains.ErrNotExecuted)
@@ -94,11 +98,13 @@ func TestANewRegionWaitsForADeadSenderUntilThatIsRemoved(t *testing.T) {
 				eu := w.start("eu", 1, change)
 				eu.fill()
 				w.locked(func() { w.delay = 400 * time.Millisecond })
+
 				us := w.start("us", 3)
 				for range 60 {
 					require.NotEqual(t, "works", us.status().Region.Links[0].State)
 					time.Sleep(100 * time.Millisecond)
 				}
+
 				require.Equal(t, "catching up", us.status().Region.Links[0].State)
 				eu.destroy()
 				time.Sleep(time.Minute)
@@ -142,6 +148,7 @@ func TestANewRegionTakesNoAnswerFromASiloThatLags(t *testing.T) {
 				eu.network.Cut(s.Addr(), behind.Addr())
 			}
 		}
+
 		require.NoError(t, Total.On(leader).Add(w.ctx, 1))
 		w.locked(func() { eu.silos = []*silo.Silo{behind} })
 		us := w.start("us", 1)
@@ -165,6 +172,7 @@ func TestARestoredRegionDoesNotShowWhatWasDeleted(t *testing.T) {
 		eu.destroy()
 		require.NoError(t, Comments.Delete(w.ctx, us.silos[0], "wine0"))
 		require.NoError(t, Tags.On(us).Remove(w.ctx, "private"))
+
 		w.locked(func() { w.delay = 2 * time.Second })
 		eu = w.start("eu", 1, backup)
 		require.False(t, isReady(eu.silos[0]))
@@ -183,9 +191,11 @@ func (b balancer) RoundTrip(request *http.Request) (*http.Response, error) {
 			s = r.silos[0]
 		}
 	})
+
 	if s == nil || !isReady(s) {
 		return &http.Response{StatusCode: http.StatusServiceUnavailable, Body: http.NoBody}, nil
 	}
+
 	return b.line.RoundTrip(request)
 }
 
@@ -194,20 +204,24 @@ func TestTwoRestoredRegionsDoNotWaitForEachOther(t *testing.T) {
 		t.Run(fmt.Sprint("behind balancers: ", balanced), func(t *testing.T) {
 			simulated(t, "eu us", func(t *testing.T, w *world) {
 				route := func(c *silo.Config) {
-					if shortLog(c); balanced {
+					shortLog(c)
+					if balanced {
 						c.Region.Transport = balancer{line{w, c.Region.Name}}
 					}
 				}
+
 				eu, us := w.start("eu", 1, route), w.start("us", 1, route)
 				w.awaitTotal(0, eu, us)
 				w.cut("eu", "us")
 				eu.comment("eu", 40)
 				us.comment("us", 40)
-				ofEU, ofUS := eu.backedUp(cluster.BackupOptions{}), us.backedUp(cluster.BackupOptions{})
+				ofEU := eu.backedUp(cluster.BackupOptions{})
+				ofUS := us.backedUp(cluster.BackupOptions{})
 				eu.destroy()
 				us.destroy()
 				w.heal()
-				eu, us = w.start("eu", 1, route, ofEU), w.start("us", 1, route, ofUS)
+				eu = w.start("eu", 1, route, ofEU)
+				us = w.start("us", 1, route, ofUS)
 				w.awaitTotal(80, eu, us)
 				eu.requireReady(true)
 				us.requireReady(true)
@@ -226,12 +240,14 @@ func TestNobodyWaitsForALeaderThatReviewsNothing(t *testing.T) {
 		require.NoError(t, us.restart(old, func(c *silo.Config) {
 			c.Region, c.Grains = nil, slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Name() != "visits" })
 		}))
+
 		for leader := us.leader(); leader != old; leader = us.leader() {
 			require.False(t, isReady(us.silos[leader]))
 			us.kill(leader)
 			time.Sleep(5 * time.Second)
 			require.NoError(t, us.startSilo(leader))
 		}
+
 		w.eventually("the other silos are ready", func() bool { return isReady(us.silos[(old+1)%3]) && isReady(us.silos[(old+2)%3]) })
 	})
 }
@@ -240,12 +256,17 @@ func TestARunningClusterStaysReadyWhenItIsLinked(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		var settings *silo.Region
 		w.start("eu", 1, secrets(otherSecret))
-		us := w.start("us", 1, func(c *silo.Config) { settings, c.Region = c.Region, nil })
+		us := w.start("us", 1, func(c *silo.Config) {
+			settings = c.Region
+			c.Region = nil
+		})
+
 		w.time.Advance(time.Hour)
 		us.configs[0].Region = settings
 		require.NoError(t, us.restart(0, func(*silo.Config) {}))
 		us.awaitTrouble("It waits for the writes of eu")
 		require.True(t, isReady(us.silos[0]))
+
 		_, err := Total.On(us.silos[0]).Value(w.ctx)
 		require.ErrorIs(t, err, grains.ErrNotExecuted)
 	})

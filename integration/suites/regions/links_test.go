@@ -39,6 +39,7 @@ func TestTheSecretChangesWithoutAStop(t *testing.T) {
 				w.awaitTotal(total, eu, us)
 			}
 		}
+
 		w.locked(func() { require.Zero(t, w.refusals) })
 	})
 }
@@ -58,6 +59,7 @@ func TestAStrangerGetsAndGivesNothing(t *testing.T) {
 					w.eventually("eu knows the first", func() bool { return must(Tags.On(eu).Contains(w.ctx, "first")) })
 					first.destroy()
 				}
+
 				w.cut("eu", "us") // a new region that is refused would not serve
 				w.cut("us", "us") // under another name, it finds itself at this address
 				stranger := w.start("us", 1, change)
@@ -83,6 +85,7 @@ func TestAProxyCanNeitherReadNorWrite(t *testing.T) {
 		var last atomic.Pointer[recorded]
 		var replay atomic.Pointer[httptest.ResponseRecorder]
 		eu := w.start("eu", 1)
+
 		us := w.start("us", 1, func(c *silo.Config) {
 			c.Region.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 				last.Store(&recorded{r.Header.Get("Martinelli-Region"), string(must(io.ReadAll(must(r.GetBody()))))})
@@ -92,21 +95,28 @@ func TestAProxyCanNeitherReadNorWrite(t *testing.T) {
 				return nil, io.ErrClosedPipe
 			})
 		})
+
 		require.NoError(t, Tags.On(eu).Add(w.ctx, "confidential"))
 		w.eventually("us has asked", func() bool { return last.Load() != nil })
 		seen := *last.Load()
+
 		ask := func(header string, body io.Reader) *httptest.ResponseRecorder {
 			ctx, cancel := context.WithTimeout(w.ctx, time.Second)
 			defer cancel()
-			request, answer := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", body), httptest.NewRecorder()
+
+			request := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", body)
+			answer := httptest.NewRecorder()
 			request.Header.Set("Martinelli-Region", header)
 			eu.silos[0].RegionHandler().ServeHTTP(answer, request)
+
 			return answer
 		}
+
 		require.NotContains(t, seen.header+seen.body, secret)
 		for _, header := range []string{"", strings.Replace(seen.header, "from=us", "from=eu", 1), seen.header + strings.Repeat("&", 1<<10)} {
 			require.Equal(t, http.StatusForbidden, ask(header, iotest.ErrReader(io.ErrNoProgress)).Code, "the body is not read")
 		}
+
 		require.Equal(t, http.StatusBadRequest, ask(seen.header, strings.NewReader(seen.body+"x")).Code)
 
 		second := make(chan int, 1)
@@ -120,6 +130,7 @@ func TestAProxyCanNeitherReadNorWrite(t *testing.T) {
 		replay.Store(answer)
 		time.Sleep(10 * time.Second)
 		require.Empty(t, sorted(Tags.On(us).All(w.ctx)), "the answer to one request is none to another")
+
 		us.destroy()
 		w.time.Advance(16 * time.Minute)
 		require.Contains(t, ask(seen.header, strings.NewReader(seen.body)).Body.String(), "clocks")
@@ -129,25 +140,35 @@ func TestAProxyCanNeitherReadNorWrite(t *testing.T) {
 // Each region is behind a reverse proxy that ends TLS. Time is real. The servers' own timeouts are shorter than a stream.
 func TestBehindReverseProxies(t *testing.T) {
 	t.Parallel()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	names, addresses := []string{"eu", "us"}, map[string]string{}
+
+	names := []string{"eu", "us"}
+	addresses := map[string]string{}
 	var servers, proxies []*httptest.Server
 	var muxes []*http.ServeMux
 	for i, name := range names {
 		mux := http.NewServeMux()
 		server := httptest.NewUnstartedServer(mux)
-		server.Config.ReadTimeout, server.Config.WriteTimeout = time.Second/2, time.Second/2
+		server.Config.ReadTimeout = time.Second / 2
+		server.Config.WriteTimeout = time.Second / 2
 		server.Start()
 		defer server.Close()
+
 		reverse := httputil.NewSingleHostReverseProxy(must(url.Parse(server.URL)))
 		reverse.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 		proxy := httptest.NewUnstartedServer(reverse)
 		proxy.EnableHTTP2 = i == 0
 		proxy.StartTLS()
 		defer proxy.Close()
-		muxes, servers, proxies, addresses[name] = append(muxes, mux), append(servers, server), append(proxies, proxy), proxy.URL+"/region"
+
+		muxes = append(muxes, mux)
+		servers = append(servers, server)
+		proxies = append(proxies, proxy)
+		addresses[name] = proxy.URL + "/region"
 	}
+
 	var silos []*silo.Silo
 	for i, name := range names {
 		region := &silo.Region{Name: name, Addresses: addresses, Secrets: []string{secret}, Transport: proxies[1-i].Client().Transport}
@@ -156,12 +177,14 @@ func TestBehindReverseProxies(t *testing.T) {
 		muxes[i].Handle("POST /region", s.RegionHandler())
 		silos = append(silos, s)
 	}
+
 	var session variable.Session
 	for i := range 6 {
 		inSession := variable.WithSession(ctx, &session)
 		require.EqualValues(t, i, must(Total.On(silos[i%2]).Value(inSession)))
 		require.NoError(t, Total.On(silos[i%2]).Add(inSession, 1))
 	}
+
 	answer := must(proxies[0].Client().Post(addresses["eu"], "text/plain", strings.NewReader("hello")))
 	require.NoError(t, answer.Body.Close())
 	require.Equal(t, http.StatusForbidden, answer.StatusCode)

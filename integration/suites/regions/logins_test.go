@@ -46,6 +46,7 @@ func (w *people) link(r *region) {
 	for _, other := range w.names {
 		settings.Addresses[other] = "https://" + other
 	}
+
 	for i := range r.silos {
 		r.kill(i)
 		r.configs[i].Region = settings
@@ -63,6 +64,7 @@ func (w *people) loginAt(s *silo.Silo) *login.Login {
 	if l, ok := w.logins.Load(s); ok {
 		return l.(*login.Login)
 	}
+
 	l := must(login.New(s, login.Config{Issuer: issuer, Audience: "app", Client: w.provider.Client()}))
 	w.logins.Store(s, l)
 	return l
@@ -80,14 +82,17 @@ func (w *people) principals(token string, all ...*region) (found []string) {
 		for _, s := range r.silos {
 			principal, err := w.loginAt(s).Who(bearing(token, "/"))
 			if err != nil && strings.Contains(err.Error(), "has been erased") {
-				principal, err = "erased", nil
+				principal = "erased"
+				err = nil
 			}
+
 			require.NoError(w.t, err)
 			if !slices.Contains(found, principal) {
 				found = append(found, principal)
 			}
 		}
 	}
+
 	return found
 }
 
@@ -111,9 +116,15 @@ func (r *region) eraseLogins(principals ...string) (cluster.Erasure, error) {
 
 func TestAPersonHasOnePrincipalInAllRegions(t *testing.T) {
 	withPeople(t, "eu us asia", func(t *testing.T, w *people) {
-		cutAll := func() { w.cut("eu", "us"); w.cut("us", "asia"); w.cut("eu", "asia") }
+		cutAll := func() {
+			w.cut("eu", "us")
+			w.cut("us", "asia")
+			w.cut("eu", "asia")
+		}
 		cutAll()
-		eu, us, asia := w.start("eu", 3, withLogins), w.start("us", 1, withLogins), w.start("asia", 1, withLogins)
+		eu := w.start("eu", 3, withLogins)
+		us := w.start("us", 1, withLogins)
+		asia := w.start("asia", 1, withLogins)
 		w.settle()
 		ada := w.principal(w.signIn("Ada"), eu, us, asia) // before any contact
 
@@ -138,8 +149,10 @@ func TestRolesCountInTheSecondRegion(t *testing.T) {
 		guarded := func(c *silo.Config) {
 			c.Rules = []rules.Rule{rules.Read(Comments, rules.Role[string]("editor")), rules.Admin(rules.ByPort)}
 		}
-		eu, us := w.start("eu", 1, withLogins, guarded), w.start("us", 1, withLogins, guarded)
+		eu := w.start("eu", 1, withLogins, guarded)
+		us := w.start("us", 1, withLogins, guarded)
 		w.settle()
+
 		api := us.silos[0].API(w.loginAt(us.silos[0]).Who, silo.APIConfig{Serve: []string{"comments"}})
 		status := func(token string) int {
 			w.principal(token, eu)
@@ -161,15 +174,18 @@ func TestClustersThatAreLinkedLaterKeepTheirPrincipals(t *testing.T) {
 			name := fmt.Sprint("user ", i)
 			before[name] = w.principal(w.signIn(name), []*region{eu, us}[i%2])
 		}
+
 		both := w.principals(w.signIn("Ada"), eu, us)
 		require.Len(t, both, 2, "unlinked clusters have random principals")
 		w.link(eu)
 		w.link(us)
 		w.settle()
+
 		for i := range 40 {
 			name := fmt.Sprint("user ", i)
 			require.Equal(t, before[name], w.principal(w.signIn(name), []*region{us, eu}[i%2]), "at first in the other region")
 		}
+
 		token := w.signIn("Ada")
 		require.Equal(t, both, w.principals(token, eu, us))
 		eu.awaitTrouble("people have different principals")
@@ -178,9 +194,11 @@ func TestClustersThatAreLinkedLaterKeepTheirPrincipals(t *testing.T) {
 		_, err := eu.eraseLogins(both[0])
 		require.ErrorContains(t, err, "also has the principal "+both[1])
 		require.Equal(t, both, w.principals(token, eu, us))
+
 		must(eu.eraseLogins(both...))
 		require.Equal(t, "erased", w.principal(token, eu, us))
 		require.NotContains(t, both, w.principal(w.signIn("Ada"), us, eu))
+
 		eu.awaitHealth()
 		us.awaitHealth()
 	})
@@ -199,7 +217,8 @@ func TestAFirstLoginWaitsForThePrincipalsOfAnotherRegion(t *testing.T) {
 
 func TestARegionThatIsCutOffBeforeItHasSharedItsPrincipalsStopsNoFirstLogin(t *testing.T) {
 	withPeople(t, "eu us", func(t *testing.T, w *people) {
-		eu, us := w.start("eu", 1, withLogins), w.start("us", 1, withLogins)
+		eu := w.start("eu", 1, withLogins)
+		us := w.start("us", 1, withLogins)
 		w.awaitTotal(0, us)
 		w.cut("eu", "us")
 		w.settle()
@@ -218,32 +237,38 @@ func TestAnErasureEndsALoginInAllRegionsAndTheirFiles(t *testing.T) {
 		w.settle()
 		tokens[erasedText] = w.signIn(erasedText)
 		w.principal(w.signIn(keptText), eu)
+
 		for name, token := range tokens {
 			principal := w.principal(token, eu)
 			open := eu.bareSession(principal)
 			require.NotEmpty(t, eu.filesWith(name))
 			require.True(t, must(us.eraseLogins(principal)).Regions.Global)
 			require.Error(t, open.Context().Err())
+
 			for _, r := range []*region{eu, us} {
 				require.Empty(t, r.filesWith(name), r.name)
 				require.Empty(t, r.filesWith(principal), r.name)
 			}
+
 			require.Equal(t, "erased", w.principal(token, eu, us))
 
 			token = w.signIn(name)
 			again := w.principal(token, us)
 			require.NotEqual(t, principal, again)
+
 			time.Sleep(time.Second)
 			must(eu.eraseLogins(principal)) // A repetition spares the new one.
 			require.Equal(t, again, w.principal(token, eu, us))
 		}
+
 		require.NotEmpty(t, eu.filesWith(keptText))
 	})
 }
 
 func TestAnErasureDuringACutWinsOverALoginOnTheOtherSide(t *testing.T) {
 	withPeople(t, "eu us", func(t *testing.T, w *people) {
-		eu, us := w.start("eu", 1, withLogins), w.start("us", 3, withLogins)
+		eu := w.start("eu", 1, withLogins)
+		us := w.start("us", 3, withLogins)
 		w.settle()
 		old := w.signIn("Ada")
 		erased := w.principal(old, eu)
@@ -269,7 +294,8 @@ func TestAnErasureDuringACutWinsOverALoginOnTheOtherSide(t *testing.T) {
 func TestADeletedAccountLeavesEachRegionThatDeletesIt(t *testing.T) {
 	withPeople(t, "eu us", func(t *testing.T, w *people) {
 		accounts := func(c *silo.Config) { c.Accounts.Kinds = []string{"comments", "copies"} }
-		eu, us := w.start("eu", 1, withLogins, accounts, inDirectory(t)), w.start("us", 1, withLogins, accounts, inDirectory(t))
+		eu := w.start("eu", 1, withLogins, accounts, inDirectory(t))
+		us := w.start("us", 1, withLogins, accounts, inDirectory(t))
 		w.settle()
 		token := w.signIn(erasedKey)
 		gone := w.principal(token, eu, us)
@@ -369,7 +395,8 @@ func TestAnAccountWithASecondPrincipalHoldsUpNoOther(t *testing.T) {
 
 func TestARestoredRegionGetsLaterLoginsAndErasuresBack(t *testing.T) {
 	withPeople(t, "eu us", func(t *testing.T, w *people) {
-		eu, us := w.start("eu", 1, withLogins), w.start("us", 1, withLogins)
+		eu := w.start("eu", 1, withLogins)
+		us := w.start("us", 1, withLogins)
 		w.settle()
 		token := w.signIn("Ada")
 		erased := w.principal(token, eu)
@@ -380,7 +407,12 @@ func TestARestoredRegionGetsLaterLoginsAndErasuresBack(t *testing.T) {
 		eu.destroy()
 
 		must(cluster.RestoreBackup(backup, dir))
-		eu = w.start("eu", 1, withLogins, func(c *silo.Config) { c.Join, c.DataDir, c.Memory = "", dir, nil })
+		eu = w.start("eu", 1, withLogins, func(c *silo.Config) {
+			c.Join = ""
+			c.DataDir = dir
+			c.Memory = nil
+		})
+
 		w.settle()
 		require.Empty(t, eu.filesWith(erased))
 		require.Equal(t, "erased", w.principal(token, eu, us))
@@ -393,7 +425,8 @@ func TestRevokeReachesARegionWhoseDashboardNobodyHasVisited(t *testing.T) {
 		withStaff := func(c *silo.Config) {
 			c.Live.Staff = &silo.Staff{Readers: []string{"role:support"}, Domains: []string{"*"}}
 		}
-		eu, us := w.start("eu", 1, withLogins, withStaff), w.start("us", 1, withLogins, withStaff)
+		eu := w.start("eu", 1, withLogins, withStaff)
+		us := w.start("us", 1, withLogins, withStaff)
 		w.settle()
 		dashboard := us.silos[0].StaffHandler(w.loginAt(us.silos[0]))
 		status := func(token string) int {
@@ -413,7 +446,9 @@ func TestRevokeReachesARegionWhoseDashboardNobodyHasVisited(t *testing.T) {
 
 func TestAllRegionsReportTheSameTimeOfAnErasure(t *testing.T) {
 	withPeople(t, "eu us asia", func(t *testing.T, w *people) {
-		eu, us, asia := w.start("eu", 1, withLogins), w.start("us", 1, withLogins), w.start("asia", 1, withLogins)
+		eu := w.start("eu", 1, withLogins)
+		us := w.start("us", 1, withLogins)
+		asia := w.start("asia", 1, withLogins)
 		w.settle()
 		token := w.signIn("Ada")
 		erasureIn := func(r *region) string {

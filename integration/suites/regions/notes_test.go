@@ -43,7 +43,8 @@ func relayed(changeNonce func(string) string, changeFrame func([]byte) []byte) f
 	return func(c *silo.Config) {
 		inner := c.Region.Transport
 		c.Region.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
-			asked, passed := must(url.ParseQuery(r.Header.Get(regionHeader))), must(url.ParseQuery(r.Header.Get(regionHeader)))
+			asked := must(url.ParseQuery(r.Header.Get(regionHeader)))
+			passed := must(url.ParseQuery(r.Header.Get(regionHeader)))
 			passed.Set("nonce", changeNonce(asked.Get("nonce")))
 			passed.Set("proof", hex.EncodeToString(signed(passed, "request")))
 			r.Header.Set(regionHeader, passed.Encode())
@@ -51,11 +52,13 @@ func relayed(changeNonce func(string) string, changeFrame func([]byte) []byte) f
 			if err != nil || answer.StatusCode != http.StatusOK {
 				return answer, err
 			}
+
 			nonce := must(url.ParseQuery(answer.Header.Get(regionHeader))).Get("nonce")
 			key := func(greeting url.Values) cipher.AEAD {
 				return must(cipher.NewGCM(must(aes.NewCipher(signed(greeting, "frames", nonce)))))
 			}
 			answer.Body = &relayedBody{ReadCloser: answer.Body, from: key(passed), to: key(asked), change: changeFrame}
+
 			return answer, nil
 		})
 	}
@@ -75,15 +78,18 @@ func (b *relayedBody) Read(to []byte) (int, error) {
 		if err := binary.Read(b.ReadCloser, binary.BigEndian, &size); err != nil {
 			return 0, err
 		}
+
 		sealed := make([]byte, size)
 		if _, err := io.ReadFull(b.ReadCloser, sealed); err != nil {
 			return 0, err
 		}
+
 		b.frames++
 		nonce := binary.BigEndian.AppendUint64(make([]byte, 4), b.frames)
 		sealed = b.to.Seal(nil, nonce, b.change(must(b.from.Open(nil, nonce, sealed, nil))), nil)
 		b.unread = append(binary.BigEndian.AppendUint32(nil, uint32(len(sealed))), sealed...)
 	}
+
 	n := copy(to, b.unread)
 	b.unread = b.unread[n:]
 	return n, nil
@@ -97,11 +103,13 @@ func hearsClocks(ahead func() int64) func(*silo.Config) {
 		if !isStatus {
 			return frame
 		}
+
 		var status map[string]json.RawMessage
 		var clock time.Time
 		must(0, json.Unmarshal([]byte(text), &status))
 		must(0, json.Unmarshal(status["clock"], &clock))
 		status["clock"] = must(json.Marshal(clock.Add(time.Duration(ahead()))))
+
 		return append([]byte(statusNote), must(json.Marshal(status))...)
 	})
 }
@@ -110,7 +118,8 @@ func TestClockSkewIsAWarningInBothRegions(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		var skew atomic.Int64 // the clock of us is ahead
 		skew.Store(int64(1900 * time.Millisecond))
-		eu, us := w.start("eu", 1, hearsClocks(skew.Load)), w.start("us", 2, hearsClocks(func() int64 { return -skew.Load() }))
+		eu := w.start("eu", 1, hearsClocks(skew.Load))
+		us := w.start("us", 2, hearsClocks(func() int64 { return -skew.Load() }))
 		time.Sleep(30 * time.Second)
 		require.NotContains(t, w.logged(), "its clock")
 
@@ -142,6 +151,7 @@ func TestNothingIsKnownOfARegionThatSendsNoSchemas(t *testing.T) {
 			}
 			return frame
 		}))
+
 		us := w.start("us", 1, withBuild(base.Grains()))
 		require.NoError(t, Total.On(us).Add(w.ctx, 1))
 		w.awaitTotal(1, eu)

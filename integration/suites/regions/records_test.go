@@ -27,9 +27,14 @@ func withExpenses(build func() []grains.Kind) func(*silo.Config) {
 // The build of us migrates a text to a slice. The region asia comes late, and gets states.
 func TestMigratedValuesAreQueriedInAllRegions(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, shortLog, withExpenses(before.Grains)), w.start("us", 3, shortLog, withExpenses(after.Grains))
+		eu := w.start("eu", 1, shortLog, withExpenses(before.Grains))
+		us := w.start("us", 3, shortLog, withExpenses(after.Grains))
 		require.NoError(t, before.Expenses.At(eu.silos[0], "rome").Set(w.ctx, "taxi", before.Expense{Payer: "bob", Among: "ada bob"}))
-		require.NoError(t, after.Expenses.At(us.silos[0], "rome").Set(w.ctx, "dinner", after.Expense{Participants: []string{"ada", "cy"}, Tips: map[string]int64{"cy": 2}}))
+		require.NoError(t, after.Expenses.At(us.silos[0], "rome").Set(w.ctx, "dinner", after.Expense{
+			Participants: []string{"ada", "cy"},
+			Tips:         map[string]int64{"cy": 2},
+		}))
+
 		require.NoError(t, after.Expenses.At(us.silos[1], "rome").Set(w.ctx, "ticket", after.Expense{Participants: []string{"cy"}}))
 		eu.comment("eu", 40)
 		us.comment("us", 40)
@@ -41,6 +46,7 @@ func TestMigratedValuesAreQueriedInAllRegions(t *testing.T) {
 			require.Equal(t, http.StatusOK, answer.Code, answer.Body)
 			return answer.Body.String()
 		}
+
 		for _, r := range []*region{us, asia} {
 			w.eventually(r.name+" finds two", func() bool {
 				return strings.Contains(ask(r, `{"field": "value.participants", "contains": "ada"}`), `"total":2`)
@@ -48,6 +54,7 @@ func TestMigratedValuesAreQueriedInAllRegions(t *testing.T) {
 			require.Contains(t, ask(r, `{"field": "value.participants", "contains": "bob"}`), `"participants":["ada","bob"]`)
 			require.Contains(t, ask(r, `{"field": "key", "eq": "dinner"}`), `"tips":{"cy":2}`)
 		}
+
 		require.Contains(t, ask(eu, `{"field": "value.among", "eq": "ada cy"}`), `"key":"dinner"`)
 	})
 }

@@ -45,6 +45,7 @@ func (*plain) Append(b []byte) []byte       { return b }
 
 func TestWhatCannotWorkDoesNotStart(t *testing.T) {
 	t.Parallel()
+
 	address := func(url string) func(*silo.Config) {
 		return func(c *silo.Config) { c.Region.Addresses = map[string]string{"us": url} }
 	}
@@ -59,7 +60,8 @@ func TestWhatCannotWorkDoesNotStart(t *testing.T) {
 		"only for loopback":           address("http://us.example/region"),
 		"has no URL for us":           address("us.example"),
 		"a bounded counter cannot":    with(variable.BoundedCounterKind(variable.BoundedCounter("stock", variable.Global))),
-		"a method Effect":             with(variable.OfKind(variable.Of[*plain]("plain", variable.Global), crdt.CodecOf(func([]byte) (*plain, error) { return nil, nil }))),
+		"a method Effect": with(variable.OfKind(variable.Of[*plain]("plain", variable.Global),
+			crdt.CodecOf(func([]byte) (*plain, error) { return nil, nil }))),
 		"each region would run":       with(dataflow.TriggerEach("on-comments", Comments, act).Kind()),
 		`the global variable "views"`: with(dataflow.Trigger("on-views", Views, func(context.Context, grains.Caller) error { return nil }).Kind()),
 	} {
@@ -69,6 +71,7 @@ func TestWhatCannotWorkDoesNotStart(t *testing.T) {
 		require.ErrorAs(t, err, new(*silo.ConfigError), text)
 		require.ErrorContains(t, err, text)
 	}
+
 	_, err := mesh.Open(t.Context(), mesh.Config{Name: "mesh", Grains: Shared()})
 	require.ErrorContains(t, err, "which only silos keep")
 }
@@ -85,11 +88,13 @@ func TestProcessesDoNotWriteGlobalVariables(t *testing.T) {
 			dataflow.Bind("binds", flow.From(Banned), Tags),
 			dataflow.Trigger("acts", Visits, func(ctx context.Context, c grains.Caller) error { return Total.On(c).Add(ctx, 100) }),
 		}
+
 		eu := w.start("eu", 1, func(c *silo.Config) {
 			for _, r := range rules {
 				c.Grains = append(c.Grains, r.Kind())
 			}
 		})
+
 		require.ErrorIs(t, <-refusals, wire.ErrUnsupported)
 		require.NoError(t, Banned.On(eu).Add(w.ctx, "a"))
 		require.NoError(t, Visits.On(eu).Add(w.ctx, 1))
@@ -104,13 +109,17 @@ func TestAVariableNeitherBecomesGlobalNorCeasesToBe(t *testing.T) {
 	simulated(t, "eu", func(t *testing.T, w *world) {
 		eu := w.start("eu", 1)
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+
 		redeclared := func(k grains.Kind, accept ...string) func(*silo.Config) {
 			return func(c *silo.Config) {
 				without(k.Name())(c)
-				c.Grains, c.AcceptSchemas = append(c.Grains, wire.WithSchema(GrainSchema(), []grains.Kind{k})...), accept
+				c.Grains = append(c.Grains, wire.WithSchema(GrainSchema(), []grains.Kind{k})...)
+				c.AcceptSchemas = accept
 			}
 		}
-		local, global := variable.CounterKind(variable.Counter("total")), variable.CounterKind(variable.Counter("visits", variable.Global))
+
+		local := variable.CounterKind(variable.Counter("total"))
+		global := variable.CounterKind(variable.Counter("visits", variable.Global))
 		require.ErrorContains(t, eu.restart(0, redeclared(local)), "is stored as a global one")
 		require.ErrorContains(t, eu.restart(0, redeclared(global)), "is stored for this cluster alone")
 		require.ErrorContains(t, eu.restart(0, redeclared(local, "total")), "without variable.Global")
@@ -134,11 +143,13 @@ func TestAPageCannotNameWritesThatHaveNotArrived(t *testing.T) {
 func TestASiloRefusesTheChangeOfADevice(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, eu := t.Context(), graintest.StartRegions(t, graintest.Config{Silos: 1, Grains: Grains()}, "eu").Region("eu")
+		ctx := t.Context()
+		eu := graintest.StartRegions(t, graintest.Config{Silos: 1, Grains: Grains()}, "eu").Region("eu")
 		require.NoError(t, Tags.On(eu).Add(ctx, "eu"))
 		tags := variable.Set[string]("tags")
 		d := eu.DeviceWith("ada", edge.Config{Grains: []grains.Kind{variable.SetKind(tags, codecString)}})
 		require.NoError(t, d.Hold(ctx, tags.On(d)))
+
 		d.Disconnect()
 		require.NoError(t, tags.On(d).Add(ctx, "device"))
 		d.Connect()
@@ -149,11 +160,12 @@ func TestASiloRefusesTheChangeOfADevice(t *testing.T) {
 	})
 }
 
-// runsRegions says whether a goroutine of this test is in the part of a silo for regions.
+// runsRegions reports whether a goroutine of this test is in the part of a silo for regions.
 func runsRegions() bool {
 	stacks := make([]byte, 1<<26)
 	all := strings.Split(string(stacks[:runtime.Stack(stacks, true)]), "\n\n")
 	bubble := regexp.MustCompile(`synctest bubble \d+\]`).FindString(all[0])
+
 	return slices.ContainsFunc(all, func(s string) bool {
 		return strings.Contains(s, bubble) && strings.Contains(s, "cluster/silo/internal/regions.")
 	})
@@ -171,9 +183,11 @@ func TestAClusterWithoutRegionsHasNothingOfThem(t *testing.T) {
 			require.NoError(t, Total.On(s).AddOnce(w.ctx, new(variable.Once), 1))
 			require.NoError(t, txn.Atomic(w.ctx, s, func(ctx context.Context) error { return Total.On(s).Add(ctx, 1) }))
 			require.Equal(t, global, runsRegions())
+
 			for _, text := range []string{"ledger 8", "martinelli.global-writes"} { // the first begins the snapshot of a region
 				require.Equal(t, global, len(r.filesWith(text)) > 0, text)
 			}
+
 			answer := r.request(0, http.MethodGet, "/variables/visits", "", sessionHeader, "?")
 			require.Equal(t, global, answer.Code != http.StatusOK, answer.Body)
 			require.Empty(t, answer.Header().Get(sessionHeader))

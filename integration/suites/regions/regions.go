@@ -55,7 +55,7 @@ type Author interface {
 	grains.Keyed[string]
 	// Comment adds a comment on a wine and counts it, in one block. It returns how many this author has written in this region.
 	Comment(ctx context.Context, wine, text string) (int, error)
-	// Tag adds a tag outside of blocks, and says whether it then reads it.
+	// Tag adds a tag outside of blocks, and reports whether it then reads it.
 	Tag(ctx context.Context, tag string) (bool, error)
 	// TagAndFail adds a tag, and then returns an error.
 	TagAndFail(ctx context.Context, tag string) error
@@ -74,11 +74,13 @@ func (a *author) Comment(ctx context.Context, wine, text string) (int, error) {
 		if err := Total.On(a).Add(ctx, 1); err != nil {
 			return 0, err
 		}
+
 		err = a.written.Update(ctx, func(written *int) error {
 			*written++
 			n = *written
 			return nil
 		})
+
 		return n, err
 	})
 }

@@ -26,6 +26,7 @@ func (w *world) deviceAt(s *silo.Silo, principal string) *edge.Node {
 		Dial: func(context.Context, string) (session.Conn, error) { return s.EdgePipe(principal), nil },
 	}))
 	w.t.Cleanup(func() { _ = n.Close() })
+
 	return n
 }
 
@@ -35,7 +36,8 @@ func TestARevocationReachesASiloThatIsCutOffFromTheLeader(t *testing.T) {
 	for _, call := range []string{"Revoke", "Recheck"} {
 		t.Run(call, func(t *testing.T) {
 			simulated(t, "eu us", func(t *testing.T, w *world) {
-				eu, us := w.start("eu", 1, onlyMembers), w.start("us", 5, onlyMembers)
+				eu := w.start("eu", 1, onlyMembers)
+				us := w.start("us", 5, onlyMembers)
 				at := eu.silos[0]
 				require.NoError(t, Tags.On(at).Add(w.ctx, "bob"))
 				time.Sleep(10 * time.Second)
@@ -44,29 +46,35 @@ func TestARevocationReachesASiloThatIsCutOffFromTheLeader(t *testing.T) {
 				for i := range boards {
 					require.NoError(t, bob.Hold(w.ctx, Comments.At(bob, fmt.Sprint(i))))
 				}
+
 				// write adds a comment to each board, and returns on how many bob then reads it.
 				write := func(comment string) (read int) {
 					for i := range boards {
 						require.NoError(t, Comments.At(at, fmt.Sprint(i)).Add(w.ctx, comment))
 					}
+
 					time.Sleep(500 * time.Millisecond)
 					for i := range boards {
 						if has, _ := Comments.At(bob, fmt.Sprint(i)).Contains(w.ctx, comment); has { // a refused device has no copy
 							read++
 						}
 					}
+
 					return read
 				}
 
 				us.network.Cut(leader.Addr(), behind.Addr())
 				require.Positive(t, write("for members"))
 				require.NoError(t, Tags.On(at).Remove(w.ctx, "bob"))
+
 				for i := 0; call == "Recheck" && i < boards; i++ {
 					require.NoError(t, at.Recheck(w.ctx, Comments.At(at, fmt.Sprint(i)).ID()))
 				}
+
 				if call == "Revoke" {
 					require.NoError(t, at.Revoke(w.ctx, "bob"))
 				}
+
 				time.Sleep(200 * time.Millisecond)
 				for i := range 20 {
 					require.Zero(t, write(fmt.Sprint("why bob had to go, part ", i)))
@@ -83,7 +91,8 @@ func TestASiloThatIsBehindARevocationAsksNoHookAboutThatPrincipal(t *testing.T) 
 		eu, us := w.start("eu", 1), w.start("us", 5, allowAll)
 		time.Sleep(10 * time.Second)
 		leader, behind := us.leaderAndFollower()
-		ada, bob := w.deviceAt(behind, "ada"), w.deviceAt(behind, "bob")
+		ada := w.deviceAt(behind, "ada")
+		bob := w.deviceAt(behind, "bob")
 		hold := func(n *edge.Node) error {
 			ctx, cancel := context.WithTimeout(w.ctx, 3*time.Second)
 			defer cancel()

@@ -26,6 +26,7 @@ func (r *region) requireRepair(wines int) {
 	r.awaitTrouble("may have lost replicas")
 	require.Less(r.w.t, r.wines(), wines)
 	require.Equal(r.w.t, "catching up", r.status().Region.Links[0].State)
+
 	r.w.locked(func() { r.w.delay = 0 })
 	r.awaitHealth()
 	require.Equal(r.w.t, wines, r.wines())
@@ -33,7 +34,9 @@ func (r *region) requireRepair(wines int) {
 
 func TestLostReplicasAreFetchedFromOtherRegions(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
-		eu, us, asia := w.start("eu", 3), w.start("us", 1), w.start("asia", 1)
+		eu := w.start("eu", 3)
+		us := w.start("us", 1)
+		asia := w.start("asia", 1)
 		w.time.Advance(settleTime)
 		eu.fill()
 		w.awaitTotal(20, us, asia)
@@ -43,11 +46,13 @@ func TestLostReplicasAreFetchedFromOtherRegions(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		w.locked(func() { w.delay = time.Second })
 		require.NoError(t, eu.operator.Remove(w.ctx, "eu-2:7000", true, nil))
+
 		for range 5 { // entries of a third region must not end the transfer
 			require.NoError(t, Total.On(asia).Add(w.ctx, 1))
 			require.NoError(t, Total.On(us).Add(w.ctx, 1))
 			time.Sleep(time.Second)
 		}
+
 		eu.requireRepair(20)
 		w.awaitTotal(30, eu, us, asia)
 	})
@@ -61,12 +66,15 @@ func TestADrainedSiloStartsNoRepair(t *testing.T) {
 		w.cut("eu", "us")
 		eu.stop(2)
 		require.NoError(t, eu.operator.Remove(w.ctx, "eu-2:7000", false, nil))
+
 		w.locked(func() { w.delay = 2 * time.Second })
 		w.heal()
+
 		for range 60 {
 			require.NotContains(t, strings.Join(eu.status().Warnings, "\n"), "lost replicas")
 			time.Sleep(time.Second / 2)
 		}
+
 		require.Equal(t, 20, eu.wines())
 	})
 }
@@ -92,9 +100,12 @@ func (w *world) awaitReplica(s *silo.Silo, wine string) {
 	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		short, cancel := context.WithTimeout(w.ctx, 10*time.Millisecond)
 		_, err := Comments.At(s, wine).All(short)
-		if cancel(); err == nil {
+		cancel()
+
+		if err == nil {
 			return
 		}
+
 		require.True(w.t, time.Now().Before(end), err)
 	}
 }
@@ -121,16 +132,20 @@ func TestNoStatesAreSentWhileTheirOnlyReplicaIsDown(t *testing.T) {
 					case <-r.Context().Done():
 					}
 				}
+
 				return inner.RoundTrip(r)
 			})
 		})
+
 		w.eventually("us asks for states", func() bool { return requests.Load() > 2 })
 		eu.kill(down)
+
 		for _, s := range eu.silos {
 			for i := 0; s != nil && i < 40; i++ {
 				w.awaitReplica(s, fmt.Sprint("wine", i))
 			}
 		}
+
 		close(replaced)
 		us.awaitTrouble("all replicas of a variable may be down")
 		require.NoError(t, eu.startSilo(down))
@@ -158,6 +173,7 @@ func TestATokenFailsWhileTheOnlyReplicaOfAVariableIsDown(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		require.Equal(t, http.StatusServiceUnavailable, read())
 		require.NoError(t, eu.startSilo(down))
+
 		w.eventually("the token is served", func() bool { return read() == http.StatusOK })
 	})
 }

@@ -36,6 +36,7 @@ func (r *region) reader(principal string) *edge.Node {
 	}))
 	r.w.t.Cleanup(func() { _ = n.Close() })
 	require.NoError(r.w.t, n.Hold(r.w.ctx, Comments.At(n, "board")))
+
 	return n
 }
 
@@ -46,6 +47,7 @@ func (r *region) bareSession(principal string) *session.Session {
 	s := session.New(conn, session.Config{})
 	s.Start()
 	r.w.t.Cleanup(func() { s.Close(nil) })
+
 	return s
 }
 
@@ -65,19 +67,23 @@ func TestAnExpelledMemberGetsNoLaterWriteInAnotherRegion(t *testing.T) {
 		"Revoke":  func(ctx context.Context, s *silo.Silo) error { return grains.Revoke(ctx, s, "bob") },
 		"Recheck": func(ctx context.Context, s *silo.Silo) error { return s.Recheck(ctx, Comments.At(s, "board").ID()) },
 	}
+
 	for name, call := range calls {
 		for _, way := range []string{"at once", "after a cut", "through a third region", "by states"} {
 			t.Run(name+" "+way, func(t *testing.T) {
 				simulated(t, "eu us asia", func(t *testing.T, w *world) {
-					eu, us := w.start("eu", 1, onlyMembers, shortLog), w.start("us", 3, onlyMembers)
+					eu := w.start("eu", 1, onlyMembers, shortLog)
+					us := w.start("us", 3, onlyMembers)
 					w.start("asia", 1, onlyMembers, shortLog)
 					at := eu.silos[0]
 					require.NoError(t, Tags.On(at).Add(w.ctx, "ada", "bob"))
 					time.Sleep(10 * time.Second)
 					ada, bob := us.reader("ada"), us.reader("bob")
+
 					if way != "at once" {
 						w.cut("eu", "us")
 					}
+
 					if way == "after a cut" || way == "by states" {
 						w.cut("asia", "us")
 						time.Sleep(2 * time.Minute)
@@ -86,16 +92,20 @@ func TestAnExpelledMemberGetsNoLaterWriteInAnotherRegion(t *testing.T) {
 					require.NoError(t, Tags.On(at).Remove(w.ctx, "bob"))
 					require.NoError(t, call(w.ctx, at))
 					require.NoError(t, Comments.At(at, "board").Add(w.ctx, "why bob had to go"))
+
 					for i := 0; way == "by states" && i < 100; i++ {
 						require.NoError(t, Comments.At(at, fmt.Sprint(i)).Add(w.ctx, "fills the log"))
 					}
+
 					if way != "through a third region" {
 						w.heal()
 					}
+
 					w.eventually("ada has the comment", func() bool {
 						require.False(t, w.reads(bob, "why bob had to go"))
 						return w.reads(ada, "why bob had to go")
 					})
+
 					time.Sleep(10 * time.Second)
 					require.False(t, w.reads(bob, "why bob had to go"))
 				})
@@ -109,19 +119,23 @@ func TestNoWriteOvertakesARevocationThatWasDelayed(t *testing.T) {
 	for _, outage := range []time.Duration{11 * time.Second, 11300 * time.Millisecond, 11600 * time.Millisecond} {
 		t.Run(outage.String(), func(t *testing.T) {
 			simulated(t, "eu us", func(t *testing.T, w *world) {
-				eu, us := w.start("eu", 3, onlyMembers), w.start("us", 1, onlyMembers)
+				eu := w.start("eu", 3, onlyMembers)
+				us := w.start("us", 1, onlyMembers)
 				at := eu.silos[0]
 				require.NoError(t, Tags.On(at).Add(w.ctx, "ada", "bob"))
 				time.Sleep(10 * time.Second)
 				ada, bob := us.reader("ada"), us.reader("bob")
 				require.NoError(t, Tags.On(at).Remove(w.ctx, "bob"))
+
 				for i, s := range eu.silos {
 					a, b := s.Addr(), eu.silos[(i+1)%3].Addr()
 					eu.network.Cut(a, b)
 					time.AfterFunc(outage, func() { eu.network.Heal(a, b) })
 				}
+
 				ctx, cancel := context.WithTimeout(w.ctx, 20*time.Second)
 				defer cancel()
+
 				require.NoError(t, at.Recheck(ctx, Comments.At(at, "board").ID()))
 				require.NoError(t, Comments.At(at, "board").Add(w.ctx, "why bob had to go"))
 				w.eventually("ada has the comment", func() bool {
@@ -161,6 +175,7 @@ func TestAllTicketsEndIfARevocationWasPushedOut(t *testing.T) {
 				if !met {
 					w.cut("eu", "us")
 				}
+
 				eu, us := w.start("eu", 1), w.start("us", 1)
 				time.Sleep(10 * time.Second)
 				ticket := func() []byte {
@@ -169,10 +184,12 @@ func TestAllTicketsEndIfARevocationWasPushedOut(t *testing.T) {
 				first := ticket()
 				w.cut("eu", "us")
 				require.NoError(t, eu.silos[0].Revoke(w.ctx, "bob"))
+
 				time.Sleep(time.Second) // so that it is the oldest
 				for i := range 1030 {
 					require.NoError(t, eu.silos[0].Revoke(w.ctx, fmt.Sprint(i)))
 				}
+
 				w.heal()
 				time.Sleep(30 * time.Second)
 				second := ticket()
@@ -196,9 +213,11 @@ func TestRevocationsBeforeTheFirstContactArriveLater(t *testing.T) {
 				began := time.Now()
 				require.NoError(t, eu.silos[0].Revoke(w.ctx, "bob"))
 				require.Less(t, time.Since(began), time.Second, "simulated time")
+
 				for i := range more {
 					require.NoError(t, eu.silos[0].Revoke(w.ctx, fmt.Sprint(i)))
 				}
+
 				eu.awaitTrouble("revocations are not exchanged")
 				w.heal()
 				w.awaitEnd(bob)
@@ -220,11 +239,13 @@ func TestARegionThatHasNeverAnsweredDoesNotStopRevocations(t *testing.T) {
 
 func TestStoredRevocationsHaveNoNames(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, inDirectory(t)), w.start("us", 1, inDirectory(t))
+		eu := w.start("eu", 1, inDirectory(t))
+		us := w.start("us", 1, inDirectory(t))
 		time.Sleep(10 * time.Second)
 		bob := us.bareSession(erasedKey)
 		require.NoError(t, eu.silos[0].Recheck(w.ctx, Comments.At(eu, erasedKey).ID()))
 		require.NoError(t, eu.silos[0].Revoke(w.ctx, erasedKey))
+
 		w.awaitEnd(bob)
 		require.Empty(t, append(eu.filesWith(erasedKey), us.filesWith(erasedKey)...))
 	})
@@ -234,9 +255,11 @@ func TestOnlyTheLatestRevocationsAreKept(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 1), w.start("us", 1)
 		time.Sleep(10 * time.Second)
+
 		for i := range 1100 {
 			require.NoError(t, eu.silos[0].Revoke(w.ctx, fmt.Sprint(i)))
 		}
+
 		time.Sleep(10 * time.Second)
 		require.Equal(t, 1024, must(builtIn("martinelli.revocations").At(us.silos[0], "").Len(w.ctx)))
 	})

@@ -64,6 +64,7 @@ func simulated(t *testing.T, names string, test func(t *testing.T, w *world)) {
 				t.Log(w.logged())
 			}
 		})
+
 		test(t, w)
 	})
 }
@@ -91,29 +92,37 @@ func (w *world) start(name string, silos int, changes ...func(*silo.Config)) *re
 	for i := range silos {
 		addrs = append(addrs, fmt.Sprintf("%s-%d:7000", name, i))
 	}
-	logger, join := slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn})), strings.Join(addrs, ",")
+
+	logger := slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	join := strings.Join(addrs, ",")
 	for _, addr := range addrs {
 		c := silo.Config{Grains: Grains(), Advertise: addr, Join: join, Network: r.network, Memory: silo.NewMemory(), Logger: logger}
 		c.Region = &silo.Region{Name: name, Addresses: map[string]string{}, Secrets: []string{secret}, Transport: line{w, name}}
 		for _, other := range w.names {
 			c.Region.Addresses[other] = "https://" + other
 		}
+
 		for _, change := range changes {
 			change(&c)
 		}
+
 		r.configs = append(r.configs, c)
 	}
+
 	errs := make([]error, silos)
 	var starts sync.WaitGroup
 	for i := range silos {
 		starts.Go(func() { errs[i] = r.startSilo(i) })
 	}
+
 	starts.Wait()
 	w.t.Cleanup(r.destroy)
 	require.Equal(w.t, make([]error, silos), errs)
+
 	w.locked(func() { w.at[name] = r })
 	r.Client = must(r.network.Connect(w.ctx, cluster.Config{Silos: join, Grains: Shared(), Logger: logger, MaxMessage: r.configs[0].MaxMessage}))
 	r.operator = must(cluster.Operate(w.ctx, cluster.Config{Silos: join, Listen: "operator:1", Network: r.network.Messages, Logger: logger}, ""))
+
 	return r
 }
 
@@ -141,6 +150,7 @@ func (r *region) kill(i int) {
 	if s == nil {
 		return
 	}
+
 	r.w.locked(func() { r.silos[i] = nil })
 	r.network.Kill(s.Addr())
 	dead, cancel := context.WithCancel(context.Background())
@@ -163,6 +173,7 @@ func (r *region) destroy() {
 		require.NoError(r.w.t, errors.Join(r.Close(), r.operator.Close()))
 		r.Client = nil
 	}
+
 	for i := range r.silos {
 		r.kill(i)
 	}
@@ -246,18 +257,22 @@ func (l line) RoundTrip(request *http.Request) (*http.Response, error) {
 			s = r.silos[l.turn%len(r.silos)]
 		}
 	})
+
 	if s == nil {
 		return nil, errors.New("connection refused")
 	}
+
 	ctx := request.Context()
 	body, out := io.Pipe()
 	a := &answer{line: l, ctx: ctx, sender: request.URL.Host, out: out, response: http.Response{Header: http.Header{}, Body: body}, began: make(chan struct{})}
 	context.AfterFunc(ctx, func() { out.CloseWithError(ctx.Err()) })
+
 	go func() {
 		defer out.Close()
 		s.RegionHandler().ServeHTTP(a, request)
 		a.WriteHeader(http.StatusOK)
 	}()
+
 	<-a.began
 	return &a.response, nil
 }
@@ -279,9 +294,12 @@ func (a *answer) WriteHeader(status int) {
 	if a.response.StatusCode != 0 {
 		return
 	}
-	if a.response.StatusCode = status; status != http.StatusOK {
+
+	a.response.StatusCode = status
+	if status != http.StatusOK {
 		a.locked(func() { a.refusals++ })
 	}
+
 	close(a.began)
 }
 
@@ -293,6 +311,7 @@ func (a *answer) Write(b []byte) (int, error) {
 			passes = time.After(a.delay)
 		}
 	})
+
 	select {
 	case <-passes:
 		return a.out.Write(b)

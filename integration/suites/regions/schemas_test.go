@@ -31,7 +31,10 @@ const conflict = `in region "eu", field 3 of Item in the value of variable items
 var tea = cents.Item{Name: "Tea", Cents: 300}
 
 func withBuild(kinds []grains.Kind, accept ...string) func(*silo.Config) {
-	return func(c *silo.Config) { c.Grains, c.AcceptSchemas = kinds, accept }
+	return func(c *silo.Config) {
+		c.Grains = kinds
+		c.AcceptSchemas = accept
+	}
 }
 
 // deploy restarts each silo with another build.
@@ -57,6 +60,7 @@ func (r *region) awaitPause(from, text string) {
 				return true
 			}
 		}
+
 		return false
 	})
 }
@@ -94,9 +98,11 @@ func TestAConflictOfSchemasPausesTheLink(t *testing.T) {
 			simulated(t, "eu us", func(t *testing.T, w *world) {
 				eu := w.start("eu", 1, withBuild(cents.Grains()), shortLog)
 				require.NoError(t, cents.Items.On(eu.silos[0]).Set(w.ctx, "tea", tea))
+
 				for i := 0; path == "states" && i < 100; i++ {
 					require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 				}
+
 				w.cut("eu", "us") // a new region whose link pauses would not serve
 				us := w.start("us", 1, withBuild(stock.Grains()))
 				w.awaitTotal(0, us)
@@ -119,7 +125,8 @@ func TestAConflictOfSchemasPausesTheLink(t *testing.T) {
 func TestAConflictOfSchemasPausesForwardedWrites(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
 		w.cut("eu", "us")
-		eu, us := w.start("eu", 1, withBuild(base.Grains())), w.start("us", 1, withBuild(stock.Grains()))
+		eu := w.start("eu", 1, withBuild(base.Grains()))
+		us := w.start("us", 1, withBuild(stock.Grains()))
 		asia := w.start("asia", 1, withBuild(base.Grains()))
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 		w.awaitTotal(1, us)
@@ -127,6 +134,7 @@ func TestAConflictOfSchemasPausesForwardedWrites(t *testing.T) {
 		eu.deploy(cents.Grains(), "items", "records") // asia has told it of the conflict
 		require.NoError(t, cents.Items.On(eu.silos[0]).Set(w.ctx, "tea", tea))
 		require.NoError(t, Total.On(eu.silos[0]).Add(w.ctx, 1))
+
 		w.awaitTotal(2, asia)
 		eu.destroy()
 		w.heal()
@@ -140,7 +148,8 @@ func TestAConflictOfSchemasPausesForwardedWrites(t *testing.T) {
 
 func TestAConflictOfSchemasIsAWarningBeforeAnyWrite(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(stock.Grains()))
+		eu := w.start("eu", 1, withBuild(cents.Grains()))
+		us := w.start("us", 1, withBuild(stock.Grains()))
 		us.awaitTrouble(conflict)
 		eu.awaitTrouble("is stored as Stock, and this build takes it for Cents")
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
@@ -155,7 +164,8 @@ func TestAConflictOfSchemasIsAWarningBeforeAnyWrite(t *testing.T) {
 // The values have arrived while the build of us had no such field.
 func TestABuildThatWouldMisreadAnotherRegionDoesNotStart(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(base.Grains()))
+		eu := w.start("eu", 1, withBuild(cents.Grains()))
+		us := w.start("us", 1, withBuild(base.Grains()))
 		require.NoError(t, cents.Items.On(eu.silos[0]).Set(w.ctx, "tea", tea))
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 		w.awaitTotal(1, us)
@@ -164,6 +174,7 @@ func TestABuildThatWouldMisreadAnotherRegionDoesNotStart(t *testing.T) {
 		require.ErrorAs(t, err, new(*silo.WrongBuild))
 		require.ErrorContains(t, err, conflict)
 		require.NoError(t, us.restart(0, withBuild(cents.Grains())), "the refused build has left no trace")
+
 		us.awaitTea()
 	})
 }
@@ -171,12 +182,14 @@ func TestABuildThatWouldMisreadAnotherRegionDoesNotStart(t *testing.T) {
 // The field was written while all regions had it. One of them goes back before the write arrives.
 func TestARollbackAfterAFieldWasWrittenPausesTheLink(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(base.Grains()))
+		eu := w.start("eu", 1, withBuild(cents.Grains()))
+		us := w.start("us", 1, withBuild(base.Grains()))
 		us.deploy(cents.Grains())
 		time.Sleep(10 * time.Second)
 		w.cut("eu", "us")
 		require.NoError(t, tag(w.ctx, eu.silos[0]))
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+
 		us.deploy(base.Grains())
 		w.heal()
 		us.awaitPause("eu", "cards (field 3)")
@@ -191,11 +204,13 @@ func TestAFieldThatAThirdRegionLacksIsStillJoined(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
 		w.cut("us", "asia")
 		w.cut("us", "eu")
-		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(cents.Grains()))
+		eu := w.start("eu", 1, withBuild(cents.Grains()))
+		us := w.start("us", 1, withBuild(cents.Grains()))
 		w.start("asia", 1, withBuild(base.Grains()))
 		w.eventually("eu knows the build of asia", func() bool { return eu.status().Region.Links[0].State == "works" })
 		us.awaitTagging()
 		require.NoError(t, Total.On(us).Add(w.ctx, 1))
+
 		w.heal()
 		w.awaitTotal(1, eu)
 	})
@@ -205,11 +220,13 @@ func TestAFieldThatAThirdRegionLacksIsStillJoined(t *testing.T) {
 func TestAConflictOfOneSiloPausesTheLink(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		w.cut("eu", "us")
-		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 3, withBuild(base.Grains()))
+		eu := w.start("eu", 1, withBuild(cents.Grains()))
+		us := w.start("us", 3, withBuild(base.Grains()))
 		trial := (us.leader() + 1) % 3
 		us.deployOn(trial, stock.Grains())
 		require.NoError(t, cents.Items.On(eu.silos[0]).Set(w.ctx, "tea", tea))
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+
 		w.heal()
 		us.awaitPause("eu", conflict)
 		us.deployOn(trial, base.Grains())
@@ -219,7 +236,8 @@ func TestAConflictOfOneSiloPausesTheLink(t *testing.T) {
 
 func TestAFieldThatARegionLacksIsNotWritten(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 3, withBuild(base.Grains())), w.start("us", 3, withBuild(base.Grains()))
+		eu := w.start("eu", 3, withBuild(base.Grains()))
+		us := w.start("us", 3, withBuild(base.Grains()))
 		eu.awaitHealth()
 		requireRefused := func() {
 			t.Helper()
@@ -265,6 +283,7 @@ func TestACompatibleBuildIsDeployedRegionByRegion(t *testing.T) {
 		for i, name := range w.names {
 			all = append(all, w.start(name, 3-2*min(i, 1), withBuild(base.Grains())))
 		}
+
 		require.NoError(t, base.Records.On(all[0].silos[0]).Set(w.ctx, "tea", base.Item{Name: "Tea"}))
 		var total int64
 		for _, r := range all {
@@ -272,6 +291,7 @@ func TestACompatibleBuildIsDeployedRegionByRegion(t *testing.T) {
 				r.deployOn(i, cents.Grains())
 				s := r.silos[i]
 				require.NoError(t, cents.Items.On(s).Set(w.ctx, "tea", tea))
+
 				// Any build keeps the fields of a record that it lacks, so this needs no upgrade of the others.
 				require.NoError(t, cents.Records.On(s).Update(w.ctx, "tea", func(item *cents.Item) { item.Cents++ }))
 				_ = tag(w.ctx, s) // refused until the last silo has the field
@@ -280,12 +300,14 @@ func TestACompatibleBuildIsDeployedRegionByRegion(t *testing.T) {
 				w.awaitTotal(total, all...)
 			}
 		}
+
 		for _, r := range all {
 			r.awaitTagging()
 			r.awaitHealth()
 			record, _, err := cents.Records.On(r.silos[0]).Get(w.ctx, "tea")
 			require.Equal(t, cents.Item{Name: "Tea", Cents: total}, must(record, err))
 		}
+
 		require.NotContains(t, w.logged(), "its link is paused")
 	})
 }
@@ -297,6 +319,7 @@ func withLargeSchema(s *wire.Schema, kinds []grains.Kind) func(*silo.Config) {
 	for range 10_000 {
 		item.Fields[0].Was = append(item.Fields[0].Was, rand.Text())
 	}
+
 	s.Types["Item"] = item
 	return withBuild(wire.WithSchema(s, kinds))
 }
@@ -306,6 +329,7 @@ func TestLargeSchemasPassAProxyAndASlowLink(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu := w.start("eu", 1, withLargeSchema(cents.GrainSchema(), cents.Grains()))
 		require.NoError(t, cents.Items.On(eu.silos[0]).Set(w.ctx, "tea", tea))
+
 		us := w.start("us", 1, withBuild(stock.Grains()), func(c *silo.Config) {
 			inner := c.Region.Transport
 			c.Region.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
@@ -313,13 +337,16 @@ func TestLargeSchemasPassAProxyAndASlowLink(t *testing.T) {
 				if err != nil {
 					return nil, err
 				}
+
 				if size := len(fmt.Sprint(r.Header, answer.Header)); size > 1<<10 {
 					t.Errorf("the headers take %d bytes", size)
 				}
+
 				answer.Body = slowBody{answer.Body}
 				return answer, nil
 			})
 		})
+
 		us.awaitPause("eu", conflict)
 	})
 }

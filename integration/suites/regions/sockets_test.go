@@ -25,7 +25,10 @@ func (l oneConnection) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-func (l oneConnection) Close() error   { close(l); return nil }
+func (l oneConnection) Close() error {
+	close(l)
+	return nil
+}
 func (l oneConnection) Addr() net.Addr { return &net.TCPAddr{} }
 
 // apiSocket is the WebSocket of the TypeScript client.
@@ -52,10 +55,12 @@ func (r *region) apiSocket(i int) apiSocket {
 	dial := func(context.Context, string, string) (net.Conn, error) { return near, nil }
 	ws, _, err := websocket.Dial(r.w.ctx, "ws://silo/socket", &websocket.DialOptions{HTTPClient: &http.Client{Transport: &http.Transport{DialContext: dial}}})
 	require.NoError(r.w.t, err)
+
 	r.w.t.Cleanup(func() {
 		_ = ws.CloseNow() // the end of the test may have closed it
 		require.NoError(r.w.t, server.Close())
 	})
+
 	s := apiSocket{r.w, ws}
 	require.True(r.w.t, s.ask(`"op":"hello","version":1`).Sessions)
 	return s
@@ -112,13 +117,16 @@ func TestASocketRefusesATokenWhoseWritesDoNotArrive(t *testing.T) {
 		w.cut("eu", "us")
 		token, s := eu.apiSocket(0).ask(socketAdd, 1, "lost", "new").Session, us.apiSocket(0)
 		began := time.Now()
+
 		for id := 1; id <= 10; id++ {
 			s.send(socketAdd, id, "waits", token)
 		}
+
 		for range 10 {
 			answer := s.next()
 			require.Equal(t, []string{"Behind", "not-run", ""}, []string{answer.Error.Name, answer.Error.Fate, answer.Session})
 		}
+
 		require.LessOrEqual(t, time.Since(began), 5*time.Second)
 		require.Equal(t, "BadRequest", s.ask(socketAdd, 1, "waits", "no token").Error.Name)
 		require.Equal(t, "SessionLost", s.ask(`"id":1,"op":"watch","name":"tags","session":"lost"`).Error.Name)
@@ -132,6 +140,7 @@ func TestARequestWaitsForEachOfItsTokensAsLongAsItPrefers(t *testing.T) {
 		older := eu.tokenOf(0, `{"add": ["x"]}`, "new")
 		us.tokenOf(0, `{"add": ["y"]}`, older+", new")
 		w.cut("eu", "us")
+
 		newer := eu.tokenOf(0, `{"add": ["z"]}`, "new")
 		for prefer, longest := range map[string]time.Duration{"": 3 * time.Second, "respond-async, wait=1": time.Second, "wait=60": 3 * time.Second} {
 			began := time.Now()

@@ -25,7 +25,10 @@ func (r *region) status() *cluster.Report {
 
 func (r *region) awaitHealth() {
 	r.w.t.Helper()
-	r.w.eventually(r.name+" is healthy", func() bool { s := r.status(); return s.Healthy() && len(s.Warnings) == 0 })
+	r.w.eventually(r.name+" is healthy", func() bool {
+		s := r.status()
+		return s.Healthy() && len(s.Warnings) == 0
+	})
 }
 
 // awaitTrouble waits until a trouble of the region, with its next step, has a text.
@@ -46,7 +49,8 @@ func (r *region) stop(i int) {
 }
 
 func monitored(s *silo.Silo, path string) string {
-	request, answer := httptest.NewRequest("GET", "http://127.0.0.1"+path, nil), httptest.NewRecorder()
+	request := httptest.NewRequest("GET", "http://127.0.0.1"+path, nil)
+	answer := httptest.NewRecorder()
 	request.RemoteAddr = "127.0.0.1:1"
 	s.Handler().ServeHTTP(answer, request)
 	return answer.Body.String()
@@ -55,7 +59,10 @@ func monitored(s *silo.Silo, path string) string {
 func TestEachSiloShowsTheLinks(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu := w.start("eu", 3, shortLog, func(c *silo.Config) { c.Live.Loopback = true })
-		w.eventually("the missing region is a trouble", func() bool { s := eu.status(); return s.Healthy() && s.Degraded() })
+		w.eventually("the missing region is a trouble", func() bool {
+			s := eu.status()
+			return s.Healthy() && s.Degraded()
+		})
 		us := w.start("us", 1)
 		eu.awaitHealth()
 		require.Equal(t, []cluster.LinkReport{{Region: "us", State: "works"}}, eu.status().Region.Links)
@@ -122,6 +129,7 @@ func TestAPausedLinkNamesItsCure(t *testing.T) {
 			require.NoError(w.t, os.CopyFS(old, os.DirFS(us.configs[0].DataDir)))
 			require.NoError(w.t, us.startSilo(0))
 			require.NoError(w.t, Total.On(us.silos[0]).Add(w.ctx, 1))
+
 			w.awaitTotal(1, eu)
 			w.cut("eu", "us")
 			require.NoError(w.t, us.restart(0, func(c *silo.Config) { c.DataDir = old }))
@@ -155,6 +163,7 @@ func TestARegionIsRemovedAndLinkedAgain(t *testing.T) {
 		eu.awaitHealth()
 		require.Equal(t, "removed", eu.status().Region.Links[0].State)
 		require.Zero(t, eu.status().Region.LogBytes)
+
 		erased := must(eu.erase("comments", "eu0"))
 		require.Equal(t, &cluster.RegionErasure{Global: true, Removed: []string{"us"}}, erased.Regions)
 
@@ -163,6 +172,7 @@ func TestARegionIsRemovedAndLinkedAgain(t *testing.T) {
 		require.NoError(t, eu.operator.RelinkRegion(w.ctx, "us"))
 		w.awaitTotal(3, us)
 		require.Equal(t, 2, us.wines())
+
 		eu.awaitHealth()
 		us.awaitHealth()
 	})
@@ -170,11 +180,13 @@ func TestARegionIsRemovedAndLinkedAgain(t *testing.T) {
 
 func TestAGlobalFamilyIsDropped(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, onDisk, shortLog), w.start("us", 3)
+		eu := w.start("eu", 1, onDisk, shortLog)
+		us := w.start("us", 3)
 		eu.comment("wine", 40)
 		w.awaitTotal(40, us)
 		require.ErrorContains(t, eu.operator.DropGlobal(w.ctx, "comments"), "still declares it")
 		require.ErrorContains(t, eu.operator.DropGlobal(w.ctx, "visits"), "no global variable of that name")
+
 		eu.stop(0)
 		require.NoError(t, eu.restart(0, without("comments")))
 		eu.awaitTrouble("comments: this global variable is in no build")
@@ -188,9 +200,11 @@ func TestAGlobalFamilyIsDropped(t *testing.T) {
 		eu.awaitHealth()
 		asia.awaitHealth()
 		require.Empty(t, must(eu.operator.Inspect(w.ctx, cluster.Inspection{Schema: true})).Undeclared)
+
 		_, err := GetAuthor(us, "ada").Comment(w.ctx, "new", "fine")
 		require.ErrorIs(t, err, variable.ErrDeleted)
 		require.ErrorIs(t, Comments.At(us, "new").Add(w.ctx, "fine"), variable.ErrDeleted)
+
 		_, err = txn.ReadAtomic(w.ctx, us, func(ctx context.Context) (bool, error) { return Comments.At(us, "new").Contains(ctx, "fine") })
 		require.ErrorIs(t, err, variable.ErrDeleted)
 	})
@@ -206,20 +220,25 @@ func TestAnAdministratorReadsAndWritesGlobalVariables(t *testing.T) {
 		for r, err := range data.Get(w.ctx, "comments", "wine0") {
 			record = must(r, err)
 		}
+
 		require.JSONEq(t, `["fine"]`, string(record.Value))
 		record.Value = []byte(`["corrected"]`)
 		require.Equal(t, cluster.Replaced, must(data.Put(w.ctx, record, cluster.PutOptions{})).Outcome)
+
 		_, err := data.Put(w.ctx, record, cluster.PutOptions{})
 		require.ErrorIs(t, err, cluster.ErrChanged)
 		must(data.Import(w.ctx, []cluster.Record{{Kind: "comments", Key: "imported", Value: []byte(`["new"]`)}}, cluster.PutOptions{}))
 		w.eventually("the import has arrived", func() bool { return len(w.comments(us, "imported")) == 1 })
 		require.Equal(t, []string{"corrected"}, w.comments(us, "wine0"))
 
-		backup, exported := t.TempDir(), map[string]string{}
+		backup := t.TempDir()
+		exported := map[string]string{}
 		must(us.operator.Backup(w.ctx, backup, cluster.BackupOptions{}))
+
 		for r, err := range must(cluster.OpenBackup(backup)).Records("comments") {
 			exported[r.Key] = string(must(r, err).Value)
 		}
+
 		require.Equal(t, map[string]string{"wine0": `["corrected"]`, "imported": `["new"]`}, exported)
 	})
 }
@@ -235,11 +254,13 @@ func TestALinkWorksOnlyOnceItHasCaughtUp(t *testing.T) {
 		w.locked(func() { w.delay = 400 * time.Millisecond })
 		w.heal()
 		require.NoError(t, us.restart(0, func(*silo.Config) {}))
+
 		var states []string
 		w.eventually("the link works", func() bool {
 			states = append(states, us.status().Region.Links[0].State)
 			return states[len(states)-1] == "works"
 		})
+
 		require.Contains(t, states, "catching up")
 		require.Equal(t, written, must(Total.On(us).Value(w.ctx)))
 	})

@@ -39,6 +39,7 @@ func TestATransferOutlastsItsStreams(t *testing.T) {
 		us := w.start("us", 1, balanced(4*time.Second))
 		w.awaitTotal(20, us)
 		require.Equal(t, 20, us.wines())
+
 		us.awaitHealth()
 		for range 100 {
 			time.Sleep(time.Second / 5)
@@ -53,6 +54,7 @@ func TestAVariableThatNoStreamCarriesIsATrouble(t *testing.T) {
 		for i := range 12 {
 			must(GetAuthor(eu, "ada").Comment(w.ctx, "large", fmt.Sprint(i, strings.Repeat("x", 100<<10))))
 		}
+
 		w.locked(func() { w.delay = 400 * time.Millisecond })
 		us := w.start("us", 1, balanced(4*time.Second))
 		us.awaitTrouble("keep an answer open for longer")
@@ -77,6 +79,7 @@ func (a *slowAnswer) Write(b []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
 	var deadline time.Time
 	a.locked(func() { deadline = a.deadline })
+
 	select {
 	case <-time.After(time.Duration(len(b)) * time.Second / (20 << 10)):
 		return a.answer.Write(b)
@@ -95,17 +98,26 @@ func TestALargeBlockPassesASlowLink(t *testing.T) {
 		us := w.start("us", 1, large, func(c *silo.Config) {
 			c.Region.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 				body, out := io.Pipe()
-				a := &answer{line: line{w, "us"}, ctx: r.Context(), out: out, response: http.Response{Header: http.Header{}, Body: body}, began: make(chan struct{})}
+				a := &answer{
+					line:     line{w, "us"},
+					ctx:      r.Context(),
+					out:      out,
+					response: http.Response{Header: http.Header{}, Body: body},
+					began:    make(chan struct{}),
+				}
+
 				context.AfterFunc(a.ctx, func() { out.Close() })
 				go func() {
 					defer out.Close()
 					handler.ServeHTTP(&slowAnswer{answer: a}, r)
 					a.WriteHeader(http.StatusOK)
 				}()
+
 				<-a.began
 				return &a.response, nil
 			})
 		})
+
 		must(GetAuthor(eu, "ada").Comment(w.ctx, "large", strings.Repeat("x", 1500<<10)))
 		time.Sleep(time.Minute)
 		w.awaitTotal(1, us)
@@ -115,11 +127,13 @@ func TestALargeBlockPassesASlowLink(t *testing.T) {
 // The write comes when all builds have the variable, and before the ledger has heard of that.
 func TestTheFirstWriteOfANewGlobalVariableIsGlobal(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, without("motto")), w.start("us", 1)
+		eu := w.start("eu", 1, without("motto"))
+		us := w.start("us", 1)
 		eu.comment("before", 1)
 		w.awaitTotal(1, us)
 		require.NoError(t, eu.restart(0, without("")))
 		require.NoError(t, Motto.On(eu.silos[0]).Set(w.ctx, "first"))
+
 		w.eventually("it has arrived", func() bool {
 			motto, _, err := Motto.On(us).Value(w.ctx)
 			return must(motto, err) == "first"
@@ -138,6 +152,7 @@ func TestASiloStopsAtAForeignWriteThatItsBuildLacks(t *testing.T) {
 		w.awaitTotal(1, us)
 		require.ErrorContains(t, us.restart(behind, without("motto")), "motto")
 		require.NoError(t, us.restart(behind, without("")))
+
 		motto, _, err := Motto.On(us.silos[behind]).Value(w.ctx)
 		require.Equal(t, "new", must(motto, err))
 	})
@@ -154,25 +169,31 @@ func (a unreadAnswer) Write(b []byte) (int, error)         { return a.conn.Write
 
 func TestAStreamThatNobodyReadsEndsWithItsSilo(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, requests := w.start("eu", 1), make(chan *http.Request, 1)
+		eu := w.start("eu", 1)
+		requests := make(chan *http.Request, 1)
 		w.start("us", 1, func(c *silo.Config) {
 			c.Region.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 				select {
 				case requests <- r.WithContext(w.ctx):
 				default:
 				}
+
 				<-r.Context().Done()
 				return nil, r.Context().Err()
 			})
 		})
+
 		conn, _ := net.Pipe()
 		defer conn.Close()
+
 		var ended atomic.Bool
-		handler, request := eu.silos[0].RegionHandler(), <-requests
+		handler := eu.silos[0].RegionHandler()
+		request := <-requests
 		go func() {
 			handler.ServeHTTP(unreadAnswer{httptest.NewRecorder(), conn}, request)
 			ended.Store(true)
 		}()
+
 		time.Sleep(3 * time.Second)
 		require.False(t, ended.Load())
 		eu.stop(0)
@@ -192,6 +213,7 @@ func TestASenderThatCannotReadItsStatesSaysSo(t *testing.T) {
 			r := us.status().Region
 			return r != nil && strings.Contains(r.Links[0].Problem, `cannot read a variable of "comments"`)
 		})
+
 		require.NotContains(t, us.status().Region.Links[0].Problem, erasedKey)
 	})
 }

@@ -46,6 +46,7 @@ func TestATokenWaitsForAllSilos(t *testing.T) {
 			}
 			return false, 0
 		})
+
 		token := eu.tokenOf(0, `{"add": ["x"]}`, "new")
 		require.Equal(t, http.StatusOK, us.request(leader, http.MethodGet, "/variables/visits", "", sessionHeader, token).Code)
 		require.Equal(t, []string{"x"}, sorted(Tags.On(late).All(w.ctx)))
@@ -63,13 +64,17 @@ func TestKeysWaitForASession(t *testing.T) {
 		us.comment("first", 1)
 		w.awaitTotal(1, eu)
 		w.locked(func() { w.delay = 300 * time.Millisecond })
+
 		for i, p := range []variable.Place{us, us.silos[0], us.page(1)} {
-			ctx, wine := variable.WithSession(w.ctx, new(variable.Session)), strings.Repeat("w", i+1)
+			ctx := variable.WithSession(w.ctx, new(variable.Session))
+			wine := strings.Repeat("w", i+1)
 			require.NoError(t, Comments.At(eu, wine).Add(ctx, "fine"))
+
 			var keys []string
 			for key, err := range Comments.Keys(ctx, p) {
 				keys = append(keys, must(key, err))
 			}
+
 			require.Contains(t, keys, wine)
 		}
 	})
@@ -99,6 +104,7 @@ func TestEachRequestThatMayHaveWrittenGetsAToken(t *testing.T) {
 		w.awaitTotal(1, us)
 		answer := eu.request(0, http.MethodPost, "/grains/regions.Author/ada/TagAndFail", `{"tag": "x"}`, sessionHeader, "new")
 		require.Equal(t, http.StatusUnprocessableEntity, answer.Code, answer.Body)
+
 		token := answer.Header().Get(sessionHeader)
 		require.NotContains(t, []string{"", "new"}, token)
 		require.JSONEq(t, `["x"]`, us.request(0, http.MethodGet, "/variables/tags", "", sessionHeader, token).Body.String())
@@ -110,13 +116,16 @@ func TestEachRequestThatMayHaveWrittenGetsAToken(t *testing.T) {
 		})
 		answer = eu.request(asked, http.MethodPost, "/variables/visits", `{"increment": 1}`, sessionHeader, "new")
 		require.Equal(t, http.StatusNoContent, answer.Code, answer.Body)
+
 		us.requireRefused(answer.Header().Get(sessionHeader), http.StatusGone, "SessionLost")
 	})
 }
 
 func TestATokenOfWritesThatARestoreHasLost(t *testing.T) {
 	simulated(t, "eu us asia", func(t *testing.T, w *world) {
-		eu, us, asia := w.start("eu", 1), w.start("us", 3), w.start("asia", 1)
+		eu := w.start("eu", 1)
+		us := w.start("us", 3)
+		asia := w.start("asia", 1)
 		eu.comment("first", 1)
 		w.awaitTotal(1, us, asia)
 		backup := eu.backedUp(cluster.BackupOptions{})
@@ -132,12 +141,15 @@ func TestATokenOfWritesThatARestoreHasLost(t *testing.T) {
 		w.cut("asia", "us")
 		eu = w.start("eu", 1, backup)
 		time.Sleep(30 * time.Second)
+
 		for _, token := range []string{inAsia, lost} {
 			eu.requireRefused(token, http.StatusServiceUnavailable, "Behind")
 			us.requireRefused(token, http.StatusServiceUnavailable, "Behind")
 		}
+
 		w.heal()
 		time.Sleep(30 * time.Second)
+
 		for _, r := range []*region{eu, us, asia} {
 			r.tokenOf(0, `{"add": ["y"]}`, inAsia)
 			r.requireRefused(lost, http.StatusGone, "SessionLost")
@@ -149,11 +161,13 @@ func TestATokenOfWritesThatARestoreHasLost(t *testing.T) {
 
 func TestATokenOfWritesThatACopyOfTheDisksLacks(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, old := w.start("eu", 1, inDirectory(t)), t.TempDir()
+		eu := w.start("eu", 1, inDirectory(t))
+		old := t.TempDir()
 		eu.comment("first", 1)
 		eu.stop(0)
 		require.NoError(t, os.CopyFS(old, os.DirFS(eu.configs[0].DataDir)))
 		require.NoError(t, eu.startSilo(0))
+
 		lost := eu.tokenOf(0, `{"add": ["x"]}`, "new")
 		require.NoError(t, eu.restart(0, func(c *silo.Config) { c.DataDir = old }))
 		eu.requireRefused(lost, http.StatusGone, "SessionLost")

@@ -41,6 +41,7 @@ func (r *region) page(i int) grains.Caller {
 	for _, k := range Shared() {
 		kinds[k.Name()] = k
 	}
+
 	s := r.silos[i]
 	l := must(remote.Keep(remote.Config{
 		URLs: "wss://silo/edge", Kinds: kinds, Patience: time.Minute,
@@ -48,16 +49,20 @@ func (r *region) page(i int) grains.Caller {
 	}))
 	r.w.t.Cleanup(func() { l.Close() })
 	require.NoError(r.w.t, l.AwaitAdmission(r.w.ctx))
+
 	return wire.NewCaller(l.Engine())
 }
 
 // request asks the API of a silo. The headers are names and values.
 func (r *region) request(i int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
-	request, answer := httptest.NewRequestWithContext(r.w.ctx, method, path, strings.NewReader(body)), httptest.NewRecorder()
+	request := httptest.NewRequestWithContext(r.w.ctx, method, path, strings.NewReader(body))
+	answer := httptest.NewRecorder()
 	request.Header.Set("Content-Type", "application/json")
+
 	for pair := range slices.Chunk(headers, 2) {
 		request.Header.Set(pair[0], pair[1])
 	}
+
 	who := func(*http.Request) (string, error) { return "ada", nil }
 	r.silos[i].API(who, silo.APIConfig{Serve: []string{"*"}, Timeout: 3 * time.Second}).ServeHTTP(answer, request)
 	return answer
@@ -92,12 +97,16 @@ func showAll(ctx context.Context, p variable.Place) (values, order string) {
 			milk = n.Value()
 		}
 	}))
+
 	motto, _, err := Motto.On(p).Value(ctx)
-	queue, ranking, notes := slices.Collect(must(Queue.On(p).All(ctx))), slices.Collect(must(Ranking.On(p).All(ctx))), must(Notes.On(p).Value(ctx))
+	queue := slices.Collect(must(Queue.On(p).All(ctx)))
+	ranking := slices.Collect(must(Ranking.On(p).All(ctx)))
+	notes := must(Notes.On(p).Value(ctx))
 	return fmt.Sprint(
 		must(Total.On(p).Value(ctx)), must(Views.On(p).Value(ctx)), sorted(Tags.On(p).All(ctx)), sorted(Banned.On(p).All(ctx)), sorted(Seen.On(p).All(ctx)),
 		slices.Sorted(slices.Values(must(Drafts.On(p).Values(ctx)))), slices.Sorted(maps.Keys(maps.Collect(must(Prices.On(p).All(ctx))))),
-		must(Open.On(p).On(ctx)), must(Safe.On(p).On(ctx)), milk, slices.Sorted(must(Cards.On(p).Value(ctx)).Labels.All()), len(queue), len(ranking), len(notes),
+		must(Open.On(p).On(ctx)), must(Safe.On(p).On(ctx)), milk,
+		slices.Sorted(must(Cards.On(p).Value(ctx)).Labels.All()), len(queue), len(ranking), len(notes),
 	), fmt.Sprint(must(motto, err), queue, ranking, notes)
 }
 
@@ -105,23 +114,28 @@ func showAll(ctx context.Context, p variable.Place) (values, order string) {
 func TestEachTypeIsWrittenBothWays(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		w.cut("eu", "us")
-		eu, us := w.start("eu", 3), w.start("us", 4, func(c *silo.Config) { c.Ledgers = 2 })
+		eu := w.start("eu", 3)
+		us := w.start("us", 4, func(c *silo.Config) { c.Ledgers = 2 })
 		agree := func(want string) {
 			t.Helper()
+
 			w.heal()
 			time.Sleep(8 * time.Second)
 			values, order := showAll(w.ctx, eu)
 			require.Equal(t, want, values)
+
 			for _, s := range slices.Concat(eu.silos, us.silos) {
 				theirs, theirOrder := showAll(w.ctx, s)
 				require.Equal(t, []string{values, order}, []string{theirs, theirOrder}, s.Addr())
 			}
 		}
+
 		require.NoError(t, writeAll(w.ctx, eu, "eu"))
 		require.NoError(t, txn.Atomic(w.ctx, us.silos[1], func(ctx context.Context) error { return writeAll(ctx, us.silos[1], "us") }))
 		require.NoError(t, Visits.On(eu).Add(w.ctx, 1))
 		own, _ := showAll(w.ctx, eu)
 		require.Equal(t, "1 1 [eu] [eu] [eu] [eu] [eu] true true 1 [eu] 1 1 2", own, "a caller reads its own writes")
+
 		agree("2 2 [eu us] [eu us] [eu us] [eu us] [eu us] true true 2 [eu us] 2 2 4")
 		require.Zero(t, must(Visits.On(us).Value(w.ctx)))
 
@@ -132,11 +146,13 @@ func TestEachTypeIsWrittenBothWays(t *testing.T) {
 		agree("2 3 [pg us] [pg us] [eu pg us] [pg] [pg us] true true 1 [pg us] 2 2 4")
 		page = eu.page(0)
 		require.NoError(t, txn.Atomic(w.ctx, page, func(ctx context.Context) error { return removeAll(ctx, page, "us") }))
+
 		agree("1 3 [pg] [pg] [eu pg us] [one] [pg] false false 0 [pg] 1 1 2")
 
 		require.True(t, must(GetAuthor(us, "ada").Tag(w.ctx, "dry")))
 		require.NoError(t, Tags.On(eu.silos[2]).Add(variable.WithLevel(w.ctx, variable.All), "red"))
 		require.Equal(t, 1, must(GetAuthor(us, "ada").Comment(w.ctx, "rioja", "fine")), "a block over two ledgers")
+
 		for _, r := range []*region{eu, us} {
 			w.eventually("the views have both tags", func() bool {
 				return slices.Equal([]string{"dry", "red"}, sorted(dataflow.On(r, LongTags).All(w.ctx))) && len(w.comments(r, "rioja")) == 1
@@ -155,6 +171,7 @@ func TestBlocksAreWholeAndCausal(t *testing.T) {
 			comments []string
 			total    int64
 		}
+
 		look := func(r *region) (seen, error) {
 			return txn.ReadAtomic(w.ctx, r, func(ctx context.Context) (s seen, err error) {
 				comments, err := Tags.On(r).All(ctx)
@@ -163,9 +180,11 @@ func TestBlocksAreWholeAndCausal(t *testing.T) {
 					time.Sleep(10 * time.Millisecond)
 					s.total, err = Total.On(r).Value(ctx)
 				}
+
 				return s, err
 			})
 		}
+
 		var writers sync.WaitGroup
 		var foreign atomic.Int64
 		for _, r := range all {
@@ -175,29 +194,37 @@ func TestBlocksAreWholeAndCausal(t *testing.T) {
 					if err != nil {
 						continue
 					}
+
 					assert.EqualValues(t, len(s.comments), s.total, "a part of a block")
-					names, cause := map[string]bool{"": true}, ""
+					names := map[string]bool{"": true}
+					cause := ""
 					for _, comment := range s.comments {
 						name, _, _ := strings.Cut(comment, " after ")
-						if names[name] = true; !strings.HasSuffix(name, r.name) {
+						names[name] = true
+						if !strings.HasSuffix(name, r.name) {
 							cause = name
 						}
 					}
+
 					for _, comment := range s.comments {
 						_, itsCause, _ := strings.Cut(comment, " after ")
 						assert.True(t, names[itsCause], "%s lacks the cause of %q", r.name, comment)
 					}
+
 					if cause != "" {
 						foreign.Add(1)
 					}
+
 					comment := fmt.Sprintf("%02d%s after %s", i, r.name, cause)
 					assert.NoError(t, txn.Atomic(w.ctx, r, func(ctx context.Context) error {
 						return errors.Join(Tags.On(r).Add(ctx, comment), Total.On(r).Add(ctx, 1))
 					}))
+
 					i++
 				}
 			})
 		}
+
 		w.eventually("some have written", func() bool { return foreign.Load() > 20 })
 		all[1].kill(all[1].leader())
 		all[2].kill(all[2].leader())
@@ -214,12 +241,14 @@ func TestARepeatedWriteCountsOnce(t *testing.T) {
 		eu.network.Messages.Tamper(func(_, to string, s actor.Service) (bool, time.Duration) {
 			return s == link.ServiceVariables && !strings.HasPrefix(to, "eu-"), 0
 		})
+
 		var once variable.Once
 		for range 2 {
 			short, cancel := context.WithTimeout(w.ctx, time.Second)
 			require.ErrorIs(t, Total.On(eu).AddOnce(short, &once, 10), grains.ErrUnknown)
 			cancel()
 		}
+
 		eu.network.Messages.Tamper(func(string, string, actor.Service) (bool, time.Duration) { return false, 0 })
 		require.NoError(t, Total.On(eu).AddOnce(w.ctx, &once, 10))
 		require.EqualValues(t, 11, must(Total.On(eu).Value(w.ctx)))
@@ -229,6 +258,7 @@ func TestARepeatedWriteCountsOnce(t *testing.T) {
 			answer := eu.request(i, http.MethodPost, "/variables/total", `{"increment": 1000}`, "Idempotency-Key", "k")
 			require.Equal(t, http.StatusNoContent, answer.Code, answer.Body)
 		}
+
 		require.Equal(t, http.StatusNoContent, eu.request(0, http.MethodPost, "/variables/tags", `{"add": ["a"]}`).Code)
 		require.JSONEq(t, `["a"]`, eu.request(0, http.MethodGet, "/variables/tags", "").Body.String())
 		w.awaitTotal(1111, eu, us)
@@ -243,6 +273,7 @@ func TestAWriteNeedsAMajorityAndAReadDoesNot(t *testing.T) {
 		eu.kill(2)
 		short, cancel := context.WithTimeout(w.ctx, 2*time.Second)
 		defer cancel()
+
 		require.Error(t, Tags.On(eu.silos[0]).Add(short, "b"))
 		require.Equal(t, []string{"a"}, sorted(Tags.On(eu.silos[0]).All(w.ctx)))
 	})
@@ -298,7 +329,9 @@ func TestATokenWaitsForTheCallersWrites(t *testing.T) {
 // The receiver's messages are smaller than the block. Only Raft carries it there.
 func TestTheLargestBlock(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu, us := w.start("eu", 1, func(c *silo.Config) { c.MaxMessage = 3 << 20 }), w.start("us", 3)
+		eu := w.start("eu", 1, func(c *silo.Config) { c.MaxMessage = 3 << 20 })
+		us := w.start("us", 3)
+
 		write := func(parts int) error {
 			return txn.Atomic(w.ctx, eu, func(ctx context.Context) (err error) {
 				for i := range parts {
@@ -309,6 +342,7 @@ func TestTheLargestBlock(t *testing.T) {
 		}
 		require.ErrorIs(t, write(9), grains.ErrTooLarge)
 		require.NoError(t, write(8))
+
 		w.awaitTotal(1, us)
 		w.eventually("each replica has its part", func() bool { return us.wines() == 8 })
 		require.ErrorIs(t, Tags.On(us.silos[us.leader()]).Add(w.ctx, strings.Repeat("x", 3<<19)), grains.ErrTooLarge)
@@ -322,12 +356,15 @@ func TestDeletionWinsEverywhere(t *testing.T) {
 		w.awaitTotal(2, us)
 		w.cut("eu", "us")
 		must(GetAuthor(us, "bob").Comment(w.ctx, "wine0", "meanwhile"))
+
 		for _, wine := range []string{"wine0", "never written"} {
 			require.NoError(t, Comments.Delete(w.ctx, eu.silos[0], wine))
 		}
+
 		eu.comment("later", 1)
 		w.heal()
 		w.awaitTotal(4, eu, us)
+
 		for _, r := range []*region{eu, us} {
 			require.Empty(t, w.comments(r, "wine0"))
 			require.Len(t, w.comments(r, "wine1"), 1)
@@ -342,7 +379,8 @@ func TestDeletionWinsEverywhere(t *testing.T) {
 func TestADeviceReadsWhatAnotherRegionWrites(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, r := t.Context(), graintest.StartRegions(t, graintest.Config{Silos: 3, Grains: Grains(), Friends: &silo.Friends{}}, "eu", "us")
+		ctx := t.Context()
+		r := graintest.StartRegions(t, graintest.Config{Silos: 3, Grains: Grains(), Friends: &silo.Friends{}}, "eu", "us")
 		eu, us := r.Region("eu"), r.Region("us")
 		d := us.Device("ada")
 		require.NoError(t, d.Hold(ctx, Tags.On(d)))
@@ -351,11 +389,13 @@ func TestADeviceReadsWhatAnotherRegionWrites(t *testing.T) {
 			_ = Tags.On(d).Add(ctx, "a")
 			return Visits.On(d).Add(ctx, 1)
 		}), "Call a grain")
+
 		require.Empty(t, d.Pending())
 
 		r.Cut("us")
 		require.NoError(t, Tags.On(eu).Add(ctx, "eu"))
 		require.True(t, must(GetAuthor(must(d.Online(ctx)), "ada").Tag(ctx, "us")))
+
 		us.Advance(10 * time.Second)
 		require.Equal(t, []string{"us"}, sorted(Tags.On(d).All(ctx)))
 		d.Disconnect()
@@ -365,6 +405,7 @@ func TestADeviceReadsWhatAnotherRegionWrites(t *testing.T) {
 		eu.Advance(5 * time.Second)
 		d.Disconnect()
 		require.Equal(t, []string{"eu", "us"}, sorted(Tags.On(d).All(ctx)))
+
 		eu.Advance(72 * time.Hour)
 		require.NoError(t, Tags.On(us).Remove(ctx, "eu"))
 		us.Advance(2 * time.Second)
@@ -378,6 +419,7 @@ func TestADeviceReadsWhatAnotherRegionWrites(t *testing.T) {
 			pair = append(pair, friend)
 		}
 		defer must(pair[0].Pipe(pair[1].Node))()
+
 		require.ErrorIs(t, Tags.On(pair[0]).Add(ctx, "a"), wire.ErrUnsupported)
 		require.NoError(t, Visits.On(pair[0]).Add(ctx, 1))
 		time.Sleep(5 * time.Second)

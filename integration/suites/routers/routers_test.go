@@ -38,6 +38,7 @@ func byGin(_ *testing.T, edges, monitor http.Handler) http.Handler {
 	r.Use(gin.LoggerWithWriter(io.Discard), gin.Recovery())
 	r.GET("/edge", gin.WrapH(edges))
 	r.GET("/ops/*path", gin.WrapH(http.StripPrefix("/ops", monitor)))
+
 	return r
 }
 
@@ -55,6 +56,7 @@ func byChi(_ *testing.T, edges, monitor http.Handler) http.Handler {
 	r.Use(logger, chiware.Recoverer, chiware.Compress(5), chiware.Timeout(time.Minute))
 	r.Handle("/edge", edges)
 	r.Mount("/ops", http.StripPrefix("/ops", monitor))
+
 	return r
 }
 
@@ -72,6 +74,7 @@ func proxied(change func(*httputil.ProxyRequest)) front {
 		t.Cleanup(behind.Close)
 		to, err := url.Parse(behind.URL)
 		require.NoError(t, err)
+
 		return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(to)
 			r.SetXForwarded()
@@ -95,6 +98,7 @@ func start(t *testing.T) *silo.Silo {
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
+
 	return s
 }
 
@@ -105,6 +109,7 @@ func serve(t *testing.T, s *silo.Silo, by front) *httptest.Server {
 	}
 	server := httptest.NewTLSServer(by(t, s.Edges(who), s.Handler()))
 	t.Cleanup(server.Close)
+
 	return server
 }
 
@@ -123,6 +128,7 @@ func (p page) RoundTrip(r *http.Request) (*http.Response, error) {
 func connect(t *testing.T, to *httptest.Server, origin string, within time.Duration) (*cluster.Client, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), within)
 	defer cancel()
+
 	return cluster.Connect(ctx, cluster.Config{
 		Silos: "wss" + strings.TrimPrefix(to.URL, "https") + "/edge", Grains: bank.Shared(), Logger: quiet,
 		HTTPClient: &http.Client{Transport: page{to.Client().Transport, origin}}, Token: func(context.Context) (string, error) { return "ada", nil },
@@ -138,7 +144,9 @@ func TestHandlersWorkBehind(t *testing.T) {
 			c, err := connect(t, server, server.URL, 30*time.Second)
 			require.NoError(t, err)
 			defer c.Close()
-			journal, long := bank.Journal.At(c, bank.AccountID(name)), strings.Repeat("many frames ", 10_000)
+
+			journal := bank.Journal.At(c, bank.AccountID(name))
+			long := strings.Repeat("many frames ", 10_000)
 			require.NoError(t, journal.Add(t.Context(), long))
 			has, err := journal.Contains(t.Context(), long)
 			require.NoError(t, err)
@@ -151,13 +159,16 @@ func TestHandlersWorkBehind(t *testing.T) {
 				status int
 				has    string
 			}
+
 			answers := map[string]answer{
 				"/ops/healthz": {200, "ok"}, "/ops/readyz": {200, "ok"}, "/ops/metrics": {200, "martinelli_ready 1"},
 				"/ops/live": {200, "<html"}, "/ops/live/state.json": {200, s.Addr()}, "/edge": {426, "Upgrade"},
 			}
+
 			if name == "proxy" { // its requests may come from anywhere
 				answers["/ops/live"], answers["/ops/live/state.json"] = answer{403, "a proxy"}, answer{403, "a proxy"}
 			}
+
 			for path, want := range answers {
 				got, err := server.Client().Get(server.URL + path)
 				require.NoError(t, err)

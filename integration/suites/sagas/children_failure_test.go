@@ -46,6 +46,7 @@ func TestLargeChildrenAreStartedAndCollected(t *testing.T) {
 		t.Note = strings.ToUpper(t.Note)
 		return nil
 	}
+
 	child := txn.Saga("child", txn.Call(rewrite, nil).Named("rewrite").After(time.Second))
 
 	for name, c := range map[string]struct {
@@ -185,11 +186,13 @@ func TestAParentThatOutgrowsMaxMessageCanBeCompensated(t *testing.T) {
 }
 
 func TestACompensationWaitsADayForAChildSagaThatIsGone(t *testing.T) {
-	child, other := txn.Saga("child", okStep), txn.Saga("other", okStep)
+	child := txn.Saga("child", okStep)
+	other := txn.Saga("other", okStep)
 	parentOf := func(child txn.SagaOf[Trip]) txn.SagaOf[Trip] {
 		return txn.Saga("parent", seatStep, brood(child, 2, 2).Named("step"))
 	}
-	parent, unrelated := parentOf(child), txn.Saga("unrelated", okStep)
+	parent := parentOf(child)
+	unrelated := txn.Saga("unrelated", okStep)
 
 	for name, next := range map[string]sagas{
 		"the saga is dropped":    {parent, unrelated, other},

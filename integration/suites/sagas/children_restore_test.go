@@ -21,9 +21,12 @@ func TestDescendantsKeepTheirKeysAfterARestore(t *testing.T) {
 	parent := txn.Saga("parent", brood(child, 2, 1).BackTo("child", fewerThan(4)))
 	const payments = 2 * 2 * (2 + 1) // rounds, children, and a child with its own children
 
-	old, backup, restored := t.TempDir(), t.TempDir(), t.TempDir()
+	old := t.TempDir()
+	backup := t.TempDir()
+	restored := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, quiet := t.Context(), slog.New(slog.DiscardHandler)
+		ctx := t.Context()
+		quiet := slog.New(slog.DiscardHandler)
 		b := &bench{world: newWorld(), t: t}
 		start := func(dir string, network *silo.Network) *silo.Silo {
 			s, err := silo.Start(ctx, silo.Config{Grains: b.build(parent, child, grandchild), Advertise: "a:1", Network: network, DataDir: dir, Logger: quiet})

@@ -36,6 +36,7 @@ func brood(child txn.SagaOf[Trip], n, atOnce int) txn.StepOf[Trip] {
 		case err != nil:
 			fate = err.Error()
 		}
+
 		t.Made = append(t.Made, fmt.Sprint(i, " ", fate))
 	})
 }
@@ -53,18 +54,23 @@ func (b *bench) gauge(what string, takes time.Duration) *gauge {
 		if asked != what {
 			return nil
 		}
+
 		g.mu.Lock()
 		g.now, g.most, g.starts = g.now+1, max(g.most, g.now+1), append(g.starts, time.Now())
 		g.mu.Unlock()
+
 		select {
 		case <-time.After(takes):
 		case <-ctx.Done():
 		}
+
 		g.mu.Lock()
 		defer g.mu.Unlock()
+
 		g.now--
 		return ctx.Err()
 	})
+
 	return g
 }
 
@@ -76,6 +82,7 @@ func TestEachChildIsCountedOnce(t *testing.T) {
 		run := b.start(parent, "p", Trip{})
 		status := b.status(run)
 		require.Equal(t, []any{"child", 40, "children"}, []any{status.Step, status.Children, status.WaitsFor()})
+
 		time.Sleep(time.Second)
 		silo := b.holder("saga:parent", "p")
 		b.Kill(silo)
@@ -83,13 +90,16 @@ func TestEachChildIsCountedOnce(t *testing.T) {
 		b.Restart(silo)
 		data, err := b.wait(run)
 		require.NoError(t, err)
+
 		want := []string{"confirm"}
 		for i := range 100 {
 			want = append(want, fmt.Sprint(i, map[bool]string{false: " completed", true: " declined"}[i%5 == 4]))
 		}
+
 		require.ElementsMatch(t, want, data.Made)
 		require.Equal(t, "confirm", data.Made[100])
 		require.GreaterOrEqual(t, g.most, 40)
+
 		b.Advance(time.Minute)
 		require.Empty(t, b.listed(child, txn.Finished), "collected children are deleted after their Keep")
 	})
@@ -106,11 +116,13 @@ func TestAFailingParentCancelsItsChildrenAndWaitsForThem(t *testing.T) {
 	parent := txn.Saga("parent", seatStep, brood(child, 100, 3)).Timeout(time.Hour)
 	with(t, 3, sagas{parent, child}, func(t *testing.T, b *bench) {
 		g := b.gauge("refund", 20*time.Second)
-		cancelled, late := b.start(parent, "cancelled", Trip{}), b.start(parent, "late", Trip{})
+		cancelled := b.start(parent, "cancelled", Trip{})
+		late := b.start(parent, "late", Trip{})
 		require.Len(t, b.listed(child, txn.Unfinished), 6)
 		require.NoError(t, cancelled.Cancel(t.Context()))
 		require.Equal(t, txn.Compensating, b.status(cancelled).Phase)
 		require.Equal(t, []string{"seat"}, b.notes("cancelled"))
+
 		b.Advance(2 * time.Hour)
 		for cause, run := range map[error]txn.Run[Trip]{txn.ErrCancelled: cancelled, txn.ErrTimeout: late} {
 			data, err := b.wait(run)
@@ -118,6 +130,7 @@ func TestAFailingParentCancelsItsChildrenAndWaitsForThem(t *testing.T) {
 			require.ElementsMatch(t, []string{"0 cancelled", "1 cancelled", "2 cancelled"}, data.Made[1:4])
 			require.Equal(t, []string{"unseat"}, data.Made[4:])
 		}
+
 		require.Equal(t, 3, g.most)
 	})
 }
@@ -128,11 +141,13 @@ func TestAChildIsKeptUntilItsParentTakesItOrEnds(t *testing.T) {
 	parent := txn.Saga("parent", broken)
 	with(t, 1, sagas{parent, child}, func(t *testing.T, b *bench) {
 		ctx := t.Context()
-		stuck, abandoned := b.start(parent, "stuck", Trip{}), b.start(parent, "abandoned", Trip{})
+		stuck := b.start(parent, "stuck", Trip{})
+		abandoned := b.start(parent, "abandoned", Trip{})
 		require.Equal(t, 1, b.status(abandoned).Children)
 		require.NoError(t, abandoned.Abandon(ctx))
 		b.Advance(time.Hour)
 		require.True(t, b.status(stuck).Stuck)
+
 		kept := b.listed(child, txn.Finished)
 		require.Len(t, kept, 1)
 		require.True(t, strings.HasPrefix(kept[0], "stuck/0-"), kept[0])
@@ -150,6 +165,7 @@ func TestASagaCanBeItsOwnChild(t *testing.T) {
 			return Trip{Note: t.Note + strconv.Itoa(i)}, i < 2 && len(t.Note) < 3
 		},
 		func(t *Trip, _ int, child Trip, _ error) { t.Made = append(append(t.Made, child.Made...), child.Note) })
+
 	tree := txn.Saga("tree", split)
 	with(t, 3, sagas{tree}, func(t *testing.T, b *bench) {
 		data, err := b.wait(b.start(tree, strings.Repeat("é", 128), Trip{}))
@@ -172,6 +188,7 @@ func TestResumeDoesNotDisturbAParentWhoseChildIsBusy(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		return nil
 	}
+
 	child := txn.Saga("child", txn.Step(slow, nil).Named("slow").Timeout(time.Hour))
 	parent := txn.Saga("parent", brood(child, 1, 1))
 	with(t, 1, sagas{parent, child}, func(t *testing.T, b *bench) {

@@ -16,14 +16,17 @@ func TestNoPivotBeginsAfterTheSagasTimeout(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}
+
 	succeedsLate := func(ctx context.Context, _ grains.Caller, _ *Trip) error {
 		<-ctx.Done()
 		return nil
 	}
+
 	isSlow := func(context.Context, grains.Caller, *Trip) error {
 		time.Sleep(11 * time.Second)
 		return nil
 	}
+
 	failsLate := func(context.Context, grains.Caller, *Trip) error {
 		time.Sleep(11 * time.Second)
 		return ErrSoldOut

@@ -44,12 +44,14 @@ func TestElseOfAnAwait(t *testing.T) {
 		for i, s := range (sagas{before, after, without, bounded}) {
 			runs = append(runs, b.start(s, string(rune('a'+i)), Trip{}))
 		}
+
 		b.Advance(90 * time.Minute)
 		require.ErrorIs(t, Approved.Send(t.Context(), runs[0], "late"), txn.ErrTooLate)
 		b.Advance(time.Hour)
 		b.completes(runs[0], "seat", "else", "room")
 		b.completes(runs[1], "seat", "else", "else")
 		require.True(t, b.status(runs[2]).Awaits, "without Else, the timeout does not apply after a pivot")
+
 		b.fails(runs[3], "approved", txn.ErrTimeout, "seat", "unseat")
 	})
 }
@@ -72,9 +74,12 @@ func thrice(do txn.Action[Trip]) txn.Action[Trip] {
 		if err := do(ctx, c, t); err != nil {
 			return err
 		}
-		if t.Note += "."; len(t.Note)%3 != 0 {
+
+		t.Note += "."
+		if len(t.Note)%3 != 0 {
 			return errors.Join(errors.New("wrapped"), txn.Later(time.Now().Add(time.Hour)))
 		}
+
 		return nil
 	}
 }
@@ -82,13 +87,15 @@ func thrice(do txn.Action[Trip]) txn.Action[Trip] {
 func TestLater(t *testing.T) {
 	s := txn.Saga("s", txn.Step(thrice(seat), unseat).Named("seat"), txn.Call(thrice(pay), thrice(refund)).Named("pay"), roomStep)
 	with(t, 3, sagas{s}, func(t *testing.T, b *bench) {
-		run, cancelled := b.start(s, "r", Trip{Fails: "room"}), b.start(s, "cancelled", Trip{})
+		run := b.start(s, "r", Trip{Fails: "room"})
+		cancelled := b.start(s, "cancelled", Trip{})
 		status := b.status(run)
 		require.Equal(t, "time", status.WaitsFor())
 		require.Zero(t, status.Tries)
 		require.NoError(t, cancelled.Resume(t.Context()))
 		require.Equal(t, "seat", b.status(cancelled).Step)
 		require.NoError(t, cancelled.Cancel(t.Context()))
+
 		b.fails(cancelled, "seat", txn.ErrCancelled, "seat", "seat", "unseat")
 
 		b.Kill(b.holder("saga:s", "r"))
@@ -107,12 +114,15 @@ func TestRepair(t *testing.T) {
 		}
 		return approve(ctx, c, t, by)
 	}
+
 	s := txn.Saga("s", seatStep, txn.Await(Approved, picky, nil).Timeout(time.Hour).PauseOnFailure(), roomStep.Pivot(), payStep.PauseOnFailure())
 	with(t, 3, sagas{s}, func(t *testing.T, b *bench) {
 		ctx := t.Context()
-		run, cancelled := b.start(s, "r", Trip{Fails: "pay"}), b.start(s, "cancelled", Trip{})
+		run := b.start(s, "r", Trip{Fails: "pay"})
+		cancelled := b.start(s, "cancelled", Trip{})
 		require.ErrorIs(t, run.Repair(ctx, Trip{}), txn.ErrNotPaused)
 		require.ErrorIs(t, Approved.Repair(ctx, run, "ada"), txn.ErrNotPaused)
+
 		b.Advance(2 * time.Hour)
 		require.ElementsMatch(t, []string{"r", "cancelled"}, b.listed(s, txn.Stuck))
 		require.NoError(t, cancelled.Cancel(ctx))
@@ -130,12 +140,14 @@ func TestRepair(t *testing.T) {
 		status := b.status(run)
 		require.Equal(t, []any{"pay", true, true}, []any{status.Step, status.Paused, status.Stuck})
 		require.Empty(t, b.pauses("r", "pay"), "a paused run makes no attempt")
+
 		data, err := run.Data(ctx)
 		require.NoError(t, err)
 		data.Fails = ""
 		require.NoError(t, run.Repair(ctx, data))
 		require.True(t, b.status(run).Paused)
 		require.NoError(t, run.Resume(ctx))
+
 		b.completes(run, "seat", "approve", "room", "pay")
 		require.Equal(t, []string{"pay"}, b.of("r"), "the key stays")
 	})
@@ -165,6 +177,7 @@ func TestReadingAnAbandonedRunDoesNotKeepItsCallAlive(t *testing.T) {
 			require.NoError(t, err)
 			time.Sleep(time.Second)
 		}
+
 		require.Equal(t, 1, g.most)
 	})
 }

@@ -32,6 +32,7 @@ func TestAFaultInEveryStepAndCompensation(t *testing.T) {
 			for _, other := range others(victim) {
 				b.Drop(other, victim)
 			}
+
 			release()
 			time.Sleep(100 * time.Millisecond)
 			b.Kill(victim)
@@ -40,6 +41,7 @@ func TestAFaultInEveryStepAndCompensation(t *testing.T) {
 			for _, other := range others(victim) {
 				b.Drop(other, victim)
 			}
+
 			release()
 			time.Sleep(time.Second)
 			b.Heal()
@@ -58,11 +60,13 @@ func TestAFaultInEveryStepAndCompensation(t *testing.T) {
 			for i := range 3 {
 				b.Kill(i)
 			}
+
 			release()
 			var all sync.WaitGroup
 			for i := range 3 {
 				all.Go(func() { b.Restart(i) })
 			}
+
 			all.Wait()
 		},
 	} {
@@ -78,7 +82,9 @@ func TestAFaultInEveryStepAndCompensation(t *testing.T) {
 						heldAt[id], fails[id] = what, last
 					}
 				}
-				held, released := make(chan struct{}, len(heldAt)), make(chan struct{})
+
+				held := make(chan struct{}, len(heldAt))
+				released := make(chan struct{})
 				b.answer(func(_ context.Context, run, what string) error {
 					if heldAt[run] == what {
 						held <- struct{}{}
@@ -86,18 +92,23 @@ func TestAFaultInEveryStepAndCompensation(t *testing.T) {
 					}
 					return nil
 				})
+
 				for id := range heldAt {
 					b.start(Travel, id, Trip{Fails: fails[id]})
 				}
+
 				for range heldAt {
 					<-held
 				}
+
 				b.answer(nil)
 				fault(b, victim, func() { close(released) })
 				time.Sleep(45 * time.Second) // a lost answer is missed after 30
+
 				for id := range heldAt {
 					b.ended(id, fails[id])
 				}
+
 				require.Empty(t, b.listed(Travel, txn.Unfinished))
 			})
 		})
@@ -112,6 +123,7 @@ func TestAStepWaitsForASiloThatHasItsGrain(t *testing.T) {
 		for b.holder(txn.SagaPrefix+"s", id) == b.holder("sagas.Diary", id) {
 			id += "a"
 		}
+
 		run := b.start(s, id, Trip{})
 		b.Kill(b.holder("sagas.Diary", id))
 		b.completes(run, "seat")
@@ -128,8 +140,10 @@ func TestRunsUnderRandomFaults(t *testing.T) {
 		id, fails string
 		cancelled bool
 	}
+
 	var runs []started
 	w := newWorld()
+
 	answered := func(ctx context.Context, call func(context.Context) error) error {
 		for {
 			err := call(ctx)
@@ -139,24 +153,31 @@ func TestRunsUnderRandomFaults(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
+
 	program := func(ctx context.Context, c *graintest.Cluster, r *rand.Rand) {
 		var mu sync.Mutex
 		chance := rand.New(rand.NewPCG(r.Uint64(), 0))
 		w.answer(func(context.Context, string, string) error {
 			mu.Lock()
-			takes, lost := time.Duration(chance.IntN(600))*time.Millisecond, chance.IntN(4) == 0
+			takes := time.Duration(chance.IntN(600)) * time.Millisecond
+			lost := chance.IntN(4) == 0
 			mu.Unlock()
-			if time.Sleep(takes); lost {
+
+			time.Sleep(takes)
+			if lost {
 				return errLost
 			}
+
 			return nil
 		})
+
 		runs = make([]started, 30)
 		var all sync.WaitGroup
 		for i := range runs {
 			s := &runs[i]
 			s.id, s.fails = fmt.Sprint(r.Uint64()), []string{"", "", "seat", "pay", "room", "mail", "confirm"}[r.IntN(7)]
-			cancels, after := r.IntN(3) == 0, time.Duration(r.IntN(3000))*time.Millisecond
+			cancels := r.IntN(3) == 0
+			after := time.Duration(r.IntN(3000)) * time.Millisecond
 			all.Go(func() {
 				run := Travel.At(c, s.id)
 				_ = answered(ctx, func(ctx context.Context) error { return run.Start(ctx, Trip{Fails: s.fails}) }) // the invariant misses the run
@@ -164,12 +185,16 @@ func TestRunsUnderRandomFaults(t *testing.T) {
 					time.Sleep(after)
 					s.cancelled = answered(ctx, run.Cancel) == nil
 				}
+
 				_, _ = run.Wait(ctx) // the invariant looks at the result
 			})
+
 			time.Sleep(400 * time.Millisecond)
 		}
+
 		all.Wait()
 	}
+
 	invariant := func(ctx context.Context, c *graintest.Cluster) error {
 		for _, s := range runs {
 			data, result := Travel.At(c, s.id).Wait(ctx)
@@ -177,25 +202,31 @@ func TestRunsUnderRandomFaults(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			got, want := outcome{data.Made, notes, w.of(s.id)}, outcomes[s.fails]
+
+			got := outcome{data.Made, notes, w.of(s.id)}
+			want := outcomes[s.fails]
 			_, failed := errors.AsType[*txn.Failure](result)
 			ok := slices.Equal(got.made, want.made) && slices.Equal(got.notes, want.notes) && slices.Equal(got.effects, want.effects)
 			if errors.Is(result, txn.ErrCancelled) {
 				ok = s.cancelled && undone(got)
 			}
+
 			if !ok || failed != (s.cancelled || s.fails != "") || !failed && result != nil {
 				return fmt.Errorf("run %+v ended with %v and left %+v", s, result, got)
 			}
 		}
+
 		return nil
 	}
+
 	graintest.Explore(t, graintest.Config{Silos: 3, Grains: Grains(w)}, seeds, graintest.AllFaults, program, invariant)
+
 	// The record of a run, its reminder and the grains of its steps are in different ledgers.
 	w = newWorld() // the same seeds give the same ids
 	graintest.Explore(t, graintest.Config{Silos: 3, Ledgers: 2, Grains: Grains(w)}, (seeds+2)/3, graintest.AllFaults, program, invariant)
 }
 
-// undone says whether a run that was cancelled somewhere has compensated all that it did, once and in order.
+// undone reports whether a run that was cancelled somewhere has compensated all that it did, once and in order.
 func undone(o outcome) bool {
 	oneOf := func(got []string, all ...[]string) bool {
 		return slices.ContainsFunc(all, func(want []string) bool { return slices.Equal(got, want) })

@@ -50,12 +50,17 @@ func (c *cell) Add(ctx context.Context, n int64, then string) error {
 		grains.Deactivate(c)
 		return nil
 	}
+
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
 		for _, s := range c.states() {
-			if err := s.Update(ctx, func(v *int64) error { *v += n; return nil }); err != nil {
+			if err := s.Update(ctx, func(v *int64) error {
+				*v += n
+				return nil
+			}); err != nil {
 				return err
 			}
 		}
+
 		switch then {
 		case "fail":
 			return &Refusal{c.Key()}
@@ -64,6 +69,7 @@ func (c *cell) Add(ctx context.Context, n int64, then string) error {
 		case "panic":
 			panic(fmt.Sprint("cell ", c.Key()))
 		}
+
 		return nil
 	})
 }
@@ -77,6 +83,7 @@ func (c *cell) Get(ctx context.Context) ([]int64, error) {
 			}
 			all = append(all, v)
 		}
+
 		return all, nil
 	})
 }

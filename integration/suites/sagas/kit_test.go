@@ -78,7 +78,8 @@ func (b *bench) holds(want int64, keys ...string) {
 
 func TestKitGoldenPath(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
-		ctx, by := t.Context(), GetCell(b, "coordinator")
+		ctx := t.Context()
+		by := GetCell(b, "coordinator")
 		b.holds(0, "unwritten")
 		require.NoError(t, GetCell(b, "one").Add(ctx, 7, ""))
 		b.holds(7, "one")
@@ -119,8 +120,10 @@ func TestKitGoldenPath(t *testing.T) {
 
 func TestKitGrainFaults(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
-		ctx, all := t.Context(), cells("c", 8)
+		ctx := t.Context()
+		all := cells("c", 8)
 		require.NoError(t, GetCell(b, "coordinator").AddAll(ctx, all, 3))
+
 		addAll := func(then string, failing ...string) error {
 			return txn.Atomic(ctx, b, func(ctx context.Context) error {
 				return together(all, func(key string) error {
@@ -131,6 +134,7 @@ func TestKitGrainFaults(t *testing.T) {
 				})
 			})
 		}
+
 		var refusal *Refusal
 		require.ErrorAs(t, GetCell(b, "c0").Add(ctx, 1, "fail"), &refusal)
 		require.ErrorAs(t, addAll("fail", "c5"), &refusal)
@@ -138,6 +142,7 @@ func TestKitGrainFaults(t *testing.T) {
 		require.ErrorAs(t, addAll("fail", "c1", "c2", "c3"), &refusal)
 		require.Contains(t, all[1:4], refusal.Cell, "one cause")
 		require.ErrorIs(t, addAll("panic", "c4"), grains.ErrPanic)
+
 		_, err := txn.ReadAtomic(ctx, b, func(ctx context.Context) (int, error) { return 0, GetCell(b, "c6").Add(ctx, 1, "") })
 		require.ErrorIs(t, err, txn.ErrReadOnly)
 		b.holds(3, all...)
@@ -153,6 +158,7 @@ func TestKitOrphanCalls(t *testing.T) {
 			time.AfterFunc(time.Second, func() { late <- GetCell(b, "late").Add(ctx, 1, "") })
 			return GetCell(b, "in time").Add(ctx, 1, "")
 		}))
+
 		require.ErrorIs(t, <-late, grains.ErrNotExecuted)
 		b.holds(1, "in time")
 		b.holds(0, "late")
@@ -168,19 +174,23 @@ func TestKitOrphanCallsThatAreOnTheirWay(t *testing.T) {
 			for b.holder("sagas.Cell", key) != 1 {
 				key += "x"
 			}
+
 			b.holds(0, key)
 			b.Delay(0, 1, 100*time.Millisecond)
 			b.Delay(1, 0, 100*time.Millisecond)
+
 			answer := make(chan error, 1)
 			err := txn.Atomic(t.Context(), b.Silo(0), func(ctx context.Context) error {
 				go func() { answer <- GetCell(b.Silo(0), key).Add(ctx, 1, "") }()
 				time.Sleep(returnsAfter)
 				return nil
 			})
+
 			added := int64(0)
 			if call := <-answer; call == nil && err == nil {
 				added = 1
 			}
+
 			b.Heal()
 			b.holds(added, key)
 		}
@@ -189,19 +199,26 @@ func TestKitOrphanCallsThatAreOnTheirWay(t *testing.T) {
 
 func TestKitConcurrency(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
-		for shape, blocks := range map[string][]string{"shared": {"as", "bs"}, "chain": {"ab", "bc", "cd", "de"}, "tree": {"ab", "cd", "bc"}, "ring": {"ab", "bc", "ca"}} {
+		for shape, blocks := range map[string][]string{
+			"shared": {"as", "bs"},
+			"chain":  {"ab", "bc", "cd", "de"},
+			"tree":   {"ab", "cd", "bc"},
+			"ring":   {"ab", "bc", "ca"},
+		} {
 			want := map[string]int64{}
 			var all sync.WaitGroup
 			for _, pair := range blocks {
 				keys := []string{shape + pair[:1], shape + pair[1:]}
 				want[keys[0]] += 10
 				want[keys[1]] += 10
+
 				all.Go(func() {
 					for range 10 {
 						assert.NoError(t, GetCell(b, shape+pair).AddAll(t.Context(), keys, 1))
 					}
 				})
 			}
+
 			all.Wait()
 			for key, n := range want {
 				b.holds(n, key)
@@ -224,12 +241,14 @@ func TestKitReadThenWrite(t *testing.T) {
 					if err != nil {
 						return err
 					}
+
 					seen[i] = was[0]
 					time.Sleep(5 * time.Millisecond) // the others want to read meanwhile
 					return GetCell(at, "shared").Add(ctx, 1, "")
 				}))
 			})
 		}
+
 		all.Wait()
 		require.ElementsMatch(t, []int64{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}, seen)
 		b.holds(10, "shared")
@@ -239,7 +258,8 @@ func TestKitReadThenWrite(t *testing.T) {
 // Cells are deactivated between blocks, in a block's own call, and at each moment of a block. It commits once all the same.
 func TestKitDeactivation(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
-		ctx, all := t.Context(), cells("c", 4)
+		ctx := t.Context()
+		all := cells("c", 4)
 		deactivate := func() error {
 			return together(all, func(key string) error { return GetCell(b, key).Add(ctx, 0, "only deactivate") })
 		}
@@ -249,7 +269,8 @@ func TestKitDeactivation(t *testing.T) {
 		require.NoError(t, add())
 		began := time.Now()
 		require.NoError(t, add())
-		takes, want := time.Since(began), int64(2)
+		takes := time.Since(began)
+		want := int64(2)
 
 		before := deactivations.Load()
 		require.NoError(t, deactivate())
@@ -280,6 +301,7 @@ func TestKitConsistency(t *testing.T) {
 		writes bool
 		saw    int64
 	}
+
 	kit(t, func(t *testing.T, b *bench) {
 		b.slow(time.Millisecond)
 		keys := cells("c", 5)
@@ -290,38 +312,52 @@ func TestKitConsistency(t *testing.T) {
 			r := rand.New(rand.NewPCG(1, uint64(n)))
 			all.Go(func() {
 				for range 20 {
-					block, reads, atOnce, fails := map[string]*access{}, r.IntN(3) == 0, r.IntN(2) == 0, r.IntN(6) == 0
+					block := map[string]*access{}
+					reads := r.IntN(3) == 0
+					atOnce := r.IntN(2) == 0
+					fails := r.IntN(6) == 0
+
 					var order []string
 					for _, i := range r.Perm(len(keys))[:2+r.IntN(2)] {
 						order, block[keys[i]] = append(order, keys[i]), &access{writes: !reads && r.IntN(2) == 0}
 					}
+
 					run := txn.AtomicValue[int]
 					if reads { // without locks
 						run = txn.ReadAtomic[int]
 					}
+
 					_, err := run(t.Context(), at, func(ctx context.Context) (_ int, err error) {
 						visit := func(key string) error {
 							was, err := GetCell(at, key).Get(ctx)
 							if err != nil {
 								return err
 							}
-							if block[key].saw = was[0]; block[key].writes {
+
+							block[key].saw = was[0]
+							if block[key].writes {
 								return GetCell(at, key).Add(ctx, 1, "")
 							}
+
 							return nil
 						}
+
 						if atOnce {
 							err = together(order, visit)
 						}
+
 						for i := 0; !atOnce && err == nil && i < len(order); i++ {
 							err = visit(order[i])
 							time.Sleep(5 * time.Millisecond) // other blocks may commit meanwhile
 						}
+
 						if err == nil && fails {
 							return 0, ErrDeclined
 						}
+
 						return 0, err
 					})
+
 					if fails {
 						assert.ErrorIs(t, err, ErrDeclined)
 					} else if assert.NoError(t, err) {
@@ -332,28 +368,38 @@ func TestKitConsistency(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		versions := map[string]int64{}
+
 		// A block is next if it saw the present versions, and replaces none that another has yet to see.
 		isNext := func(block map[string]*access) bool {
 			for key, a := range block {
-				needs := func(other map[string]*access) bool { o := other[key]; return o != nil && o != a && o.saw == a.saw }
+				needs := func(other map[string]*access) bool {
+					o := other[key]
+					return o != nil && o != a && o.saw == a.saw
+				}
 				if a.saw != versions[key] || a.writes && slices.ContainsFunc(history, needs) {
 					return false
 				}
 			}
+
 			return true
 		}
+
 		for len(history) > 0 {
 			i := slices.IndexFunc(history, isNext)
 			require.GreaterOrEqual(t, i, 0, "%d blocks have no serial order after the versions %v", len(history), versions)
+
 			for key, a := range history[i] {
 				if a.writes {
 					versions[key]++
 				}
 			}
+
 			history = slices.Delete(history, i, i+1)
 		}
+
 		for _, key := range keys {
 			require.Positive(t, versions[key])
 			b.holds(versions[key], key)
@@ -392,6 +438,7 @@ func TestKitDisabled(t *testing.T) {
 			return together(all, func(key string) error { return GetCell(b.Silo(0), key).Add(ctx, 1, "") })
 		})
 		require.ErrorIs(t, err, txn.ErrAborted)
+
 		b.Heal()
 		b.Settle()
 		b.holds(0, all...)
@@ -423,19 +470,23 @@ func TestKitRecovery(t *testing.T) {
 									err = nil
 								}
 							}
+
 							if err == nil {
 								committed[g]++
 							}
+
 							assert.True(t, !last || err == nil, "after the recovery: %v", err)
 							time.Sleep(50 * time.Millisecond)
 						}
 					})
 				}
+
 				time.Sleep(time.Second)
 				end(b)
 				b.Settle()
 				over.Store(true)
 				all.Wait()
+
 				for g, n := range committed {
 					require.Greater(t, n, int64(3))
 					b.holds(n, cells(fmt.Sprint(g, "-"), 4)...)

@@ -29,6 +29,7 @@ func TestNestedLoops(t *testing.T) {
 		rounds = append(rounds, txn.TryOf(ctx).Round)
 		return pay(ctx, c, t)
 	}
+
 	s := txn.Saga("s", seatStep,
 		txn.Call(inner, nil).Named("pay").BackTo("pay", func(t *Trip) bool { return len(t.Made)%3 != 0 }),
 		roomStep.If(func(*Trip) bool { return false }).BackTo("seat", fewerThan(6)))
@@ -42,7 +43,8 @@ func TestNestedLoops(t *testing.T) {
 func TestASignalCountsOnlyForItsRound(t *testing.T) {
 	s := txn.Saga("s", okStep.Timeout(time.Hour).Else(fallBack).BackTo("approved", fewerThan(3)))
 	with(t, 3, sagas{s}, func(t *testing.T, b *bench) {
-		ctx, run := t.Context(), b.start(s, "r", Trip{})
+		ctx := t.Context()
+		run := b.start(s, "r", Trip{})
 		send := func(round int) error { return Approved.InRound(round).Send(ctx, run, "ada") }
 		require.ErrorIs(t, Approved.Send(ctx, run, "ada"), txn.ErrRound)
 		require.ErrorIs(t, send(2), txn.ErrRound)
@@ -57,6 +59,7 @@ func TestASignalCountsOnlyForItsRound(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 3, page.Runs[0].Round)
 		require.NoError(t, send(3))
+
 		b.completes(run, "approve", "else", "approve")
 		require.NoError(t, send(3))
 	})
@@ -67,6 +70,7 @@ func TestAnEndlessLoopOfStepsCanBeCancelled(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		return nil
 	}
+
 	s := txn.Saga("s", seatStep, txn.Step(slow, nil).Named("slow").BackTo("slow", fewerThan(2)))
 	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
 		run := b.start(s, "r", Trip{})
@@ -79,7 +83,8 @@ func TestAnEndlessLoopOfStepsCanBeCancelled(t *testing.T) {
 func TestALoopIsAPartOfTheVersion(t *testing.T) {
 	looping := txn.Saga("s", payStep, okStep.BackTo("pay", fewerThan(6)))
 	with(t, 1, sagas{looping}, func(t *testing.T, b *bench) {
-		ctx, run := t.Context(), b.start(looping, "r", Trip{})
+		ctx := t.Context()
+		run := b.start(looping, "r", Trip{})
 		require.NoError(t, Approved.InRound(1).Send(ctx, run, ""))
 		require.Equal(t, 2, b.status(run).Round)
 		b.upgrade(0, txn.Saga("s", payStep, okStep))
@@ -101,6 +106,7 @@ func TestAStepKnowsTheRoundOfASignalInAnInnerLoop(t *testing.T) {
 		rounds = append(rounds, Approved.Round(ctx))
 		return nil
 	}
+
 	awaitStep := okStep.Timeout(time.Second).Else(fallBack).BackTo("approved", func(t *Trip) bool { return len(t.Made)%3 != 2 })
 	s := txn.Saga("s", txn.Call(ask, nil).Named("ask"), awaitStep, seatStep.BackTo("ask", fewerThan(6)))
 	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {

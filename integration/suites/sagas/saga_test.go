@@ -28,10 +28,12 @@ func TestEachStepThatFailsHasThoseBeforeItCompensated(t *testing.T) {
 		for fails := range outcomes {
 			b.start(Travel, "at "+fails, Trip{Fails: fails})
 		}
+
 		time.Sleep(time.Second)
 		for fails := range outcomes {
 			b.ended("at "+fails, fails)
 		}
+
 		s := b.status(Travel.At(b, "at room"))
 		require.Equal(t, txn.Compensated, s.Phase)
 		require.Equal(t, "room: sold out", s.Cause)
@@ -47,12 +49,14 @@ func TestARunStartsOnceAndWithItsBlock(t *testing.T) {
 				require.NoError(t, run.Start(ctx, Trip{}))
 				_, err := run.Wait(ctx)
 				require.ErrorIs(t, err, txn.ErrWaitInBlock)
+
 				time.Sleep(time.Second)
 				require.Empty(t, b.of("a"), "nothing leaves before the commit")
 				return end
 			})
 		}
 		require.ErrorIs(t, inBlock(errLost), errLost)
+
 		_, err := run.Wait(ctx)
 		require.ErrorIs(t, err, txn.ErrNoRun)
 		require.ErrorIs(t, run.Cancel(ctx), txn.ErrNoRun)
@@ -62,6 +66,7 @@ func TestARunStartsOnceAndWithItsBlock(t *testing.T) {
 			b.start(Travel, "a", Trip{Fails: "room"})
 			time.Sleep(time.Second)
 		}
+
 		b.ended("a", "")
 		require.ErrorIs(t, run.Cancel(ctx), txn.ErrTooLate)
 		require.ErrorIs(t, run.Abandon(ctx), txn.ErrTooLate)
@@ -81,19 +86,25 @@ func TestACallWhoseAnswersAreLostIsCompensated(t *testing.T) {
 				<-ctx.Done()
 				return ctx.Err()
 			}
+
 			time.Sleep(20 * time.Second) // deaf
 			return nil
 		})
-		lost, slow, deaf := b.start(s, "lost", Trip{}), b.start(s, "slow", Trip{}), b.start(s, "deaf", Trip{})
+
+		lost := b.start(s, "lost", Trip{})
+		slow := b.start(s, "slow", Trip{})
+		deaf := b.start(s, "deaf", Trip{})
 		for _, run := range []txn.Run[Trip]{lost, slow, deaf} {
 			b.fails(run, "pay", nil, "seat", "refund", "unseat")
 			require.Equal(t, []string{"pay", "refund"}, b.of(b.status(run).ID), "all tries have one key")
 		}
+
 		require.Equal(t, []int{2, 4, 8}, b.pauses("lost", "pay"))
 		require.Equal(t, []int{7, 9, 13}, b.pauses("slow", "pay"))
 		_, err := b.wait(slow)
 		require.ErrorContains(t, err, "deadline exceeded")
 		require.NotErrorIs(t, err, context.DeadlineExceeded, "it was not the wait that has timed out")
+
 		time.Sleep(20 * time.Second)
 	})
 }
@@ -107,18 +118,24 @@ func TestStuckRunsAreListedResumedCancelledAndAbandoned(t *testing.T) {
 			runs = append(runs, b.start(Travel, id, Trip{}))
 			time.Sleep(time.Millisecond)
 		}
-		resumed, cancelled, abandoned := runs[0], runs[1], runs[2]
+
+		resumed := runs[0]
+		cancelled := runs[1]
+		abandoned := runs[2]
 		require.Equal(t, []string{"resumed", "cancelled", "abandoned"}, b.listed(Travel, txn.Unfinished))
 		require.Empty(t, b.listed(Travel, txn.Stuck))
 		require.NoError(t, abandoned.Cancel(ctx))
+
 		time.Sleep(20 * time.Second)
 		require.Equal(t, []string{"resumed", "cancelled", "abandoned"}, b.listed(Travel, txn.Stuck))
 		require.Len(t, b.listed(Travel, txn.Unfinished), 3)
+
 		s := b.status(abandoned)
 		require.Equal(t, txn.Status{
 			ID: "abandoned", Version: 1, Phase: txn.Compensating, Step: "pay", Tries: 5, Stuck: true, Problem: errLost.Error(),
 			Cause: "pay: the run was cancelled", Started: s.Started, Wakes: s.Wakes,
 		}, s)
+
 		require.WithinDuration(t, time.Now().Add(9*time.Second), s.Wakes, time.Second)
 
 		b.loses()
@@ -128,6 +145,7 @@ func TestStuckRunsAreListedResumedCancelledAndAbandoned(t *testing.T) {
 		require.Equal(t, txn.Compensated, b.status(cancelled).Phase)
 		require.NoError(t, resumed.Resume(ctx))
 		require.Equal(t, txn.Completed, b.status(resumed).Phase)
+
 		b.fails(abandoned, "pay", txn.ErrAbandoned, "seat")
 		b.fails(cancelled, "pay", txn.ErrCancelled, "seat", "refund", "unseat")
 		require.Empty(t, b.listed(Travel, txn.Unfinished))
@@ -143,10 +161,12 @@ func TestCancelEndsACallThatIsUnderWay(t *testing.T) {
 			}
 			return nil
 		})
+
 		run := b.start(Travel, "a", Trip{})
 		require.Equal(t, "pay", b.status(run).Step, "the run answers while it calls")
 		require.NoError(t, run.Cancel(t.Context()))
 		require.Equal(t, txn.Compensated, b.status(run).Phase)
+
 		b.fails(run, "pay", txn.ErrCancelled, "seat", "refund", "unseat")
 		require.Equal(t, []string{"pay", "refund"}, b.of("a"))
 	})
@@ -161,6 +181,7 @@ func TestARunThatIsStartedAnewEndsTheOldCall(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
+
 		run := b.start(s, "a", Trip{})
 		call := <-calls
 		require.NoError(t, txn.Atomic(t.Context(), b, func(ctx context.Context) error {
@@ -179,6 +200,7 @@ func TestARunIsNotCompensatedAfterItsPivot(t *testing.T) {
 		run := b.start(s, "a", Trip{Fails: "room"})
 		require.Equal(t, "pay", b.status(run).Step)
 		require.ErrorIs(t, run.Cancel(t.Context()), txn.ErrTooLate)
+
 		b.loses()
 		time.Sleep(20 * time.Second)
 		now := b.status(run)
@@ -199,19 +221,24 @@ func TestSignals(t *testing.T) {
 			return errors.Join(Approved.Send(ctx, run, "undone"), errLost)
 		}), errLost)
 		require.True(t, b.status(run).Awaits)
+
 		for _, by := range []string{"ada", "bob"} {
 			require.NoError(t, Approved.Send(ctx, run, by))
 			b.completes(run, "seat", "approve", "confirm")
 		}
+
 		data, err := run.Data(ctx)
 		require.NoError(t, err)
 		require.Equal(t, "ada", data.Note)
 
-		early, never, overdue := b.start(late, "early", Trip{}), b.start(timed, "never", Trip{}), b.start(late, "overdue", Trip{})
+		early := b.start(late, "early", Trip{})
+		never := b.start(timed, "never", Trip{})
+		overdue := b.start(late, "overdue", Trip{})
 		began := time.Now()
 		require.NoError(t, Approved.Send(ctx, early, ""))
 		b.completes(early, "seat", "approve")
 		require.Equal(t, 5*time.Second, time.Since(began).Round(time.Second))
+
 		b.fails(never, "approved", txn.ErrTimeout, "seat", "unseat")
 		b.fails(overdue, "approved", txn.ErrTimeout, "seat", "unseat")
 		require.Equal(t, 10*time.Second, time.Since(began).Round(time.Second))
@@ -225,9 +252,14 @@ func TestSignals(t *testing.T) {
 func TestARunSleepsForDaysAndIsForgottenInTheEnd(t *testing.T) {
 	const day = 24 * time.Hour
 	s := txn.Saga("s", txn.Step(seat, nil), txn.Call(pay, refund).After(3*day), txn.Step(room, nil).If(func(t *Trip) bool { return t.Insured }),
-		txn.Step(confirm, nil).At(func(t *Trip) time.Time { at, _ := time.Parse(time.RFC3339, t.Note); return at }))
+		txn.Step(confirm, nil).At(func(t *Trip) time.Time {
+			at, _ := time.Parse(time.RFC3339, t.Note)
+			return at
+		}))
+
 	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
-		ctx, began := t.Context(), time.Now()
+		ctx := t.Context()
+		began := time.Now()
 		until := func(d time.Duration) {
 			b.Kill(0)
 			require.NoError(t, b.Close()) // the client would look for silos all the time
@@ -235,6 +267,7 @@ func TestARunSleepsForDaysAndIsForgottenInTheEnd(t *testing.T) {
 			b.Restart(0)
 			time.Sleep(5 * time.Second)
 		}
+
 		at := func(id string) txn.Run[Trip] { return s.At(b.Silo(0), id) }
 		require.NoError(t, at("a").Start(ctx, Trip{Note: began.Add(5 * day).Format(time.RFC3339)}))
 		b.start(s, "cancelled", Trip{})
@@ -248,12 +281,14 @@ func TestARunSleepsForDaysAndIsForgottenInTheEnd(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Equal(t, []string{"pay"}, b.of("a"))
 		require.Equal(t, "confirm", b.status(at("a")).Step)
+
 		until(5 * day)
 		b.completes(at("a"), "seat", "pay", "confirm")
 
 		until(6*day + time.Minute)
 		_, err := at("a").Status(ctx)
 		require.ErrorIs(t, err, txn.ErrNoRun)
+
 		page, err := s.List(ctx, b.Silo(0), txn.Finished, "", 10)
 		require.NoError(t, err)
 		require.Zero(t, page.Total)
@@ -269,6 +304,7 @@ func TestAForgottenIDStartsARunWithNewKeys(t *testing.T) {
 			time.Sleep(time.Second)
 			require.Empty(t, b.listed(s, txn.Finished))
 		}
+
 		require.Equal(t, []string{"pay", "pay"}, b.of("a"))
 	})
 }
@@ -278,12 +314,15 @@ func TestStepsGetTheValuesOfTheStartAndSurvivePanics(t *testing.T) {
 	var tries atomic.Int64
 	shaky := func(ctx context.Context, c grains.Caller, t *Trip) error {
 		try := txn.TryOf(ctx)
-		if tries.Add(1); try.Failed == 0 {
+		tries.Add(1)
+		if try.Failed == 0 {
 			panic("at first")
 		}
+
 		t.Made = append(t.Made, fmt.Sprint(tenant.Of(ctx), " ", try.Saga, " ", try.Step))
 		return nil
 	}
+
 	child := func(ctx context.Context, c grains.Caller, _ *Trip) error {
 		return Travel.At(c, "child").Start(ctx, Trip{})
 	}
@@ -291,14 +330,18 @@ func TestStepsGetTheValuesOfTheStartAndSurvivePanics(t *testing.T) {
 		t.Note = strings.Repeat("x", 300<<10)
 		return nil
 	}
-	s := txn.Saga("s", txn.Step(shaky, nil).Named("one"), txn.Call(shaky, nil).Named("two"), txn.Step(child, nil).Named("child"), txn.Call(large, nil).Named("large"))
+
+	s := txn.Saga("s", txn.Step(shaky, nil).Named("one"), txn.Call(shaky, nil).Named("two"),
+		txn.Step(child, nil).Named("child"), txn.Call(large, nil).Named("large"))
 	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
 		run := s.At(b, "a")
 		require.NoError(t, run.Start(tenant.With(t.Context(), "acme"), Trip{}))
 		require.Equal(t, "panic: at first", b.status(run).Problem)
+
 		b.fails(run, "large", nil, "acme s one", "acme s two")
 		require.Contains(t, b.status(run).Cause, "keep large things in a grain")
 		require.EqualValues(t, 4, tries.Load())
+
 		b.ended("child", "")
 	})
 }
@@ -312,10 +355,12 @@ func TestWrongRequestsAreRefused(t *testing.T) {
 		require.ErrorIs(t, Approved.Send(ctx, b.start(Leave, "a", Trip{}), strings.Repeat("x", 300<<10)), txn.ErrRunLimit)
 		require.ErrorIs(t, txn.Saga[Trip]("other").At(b, "a").Start(ctx, Trip{}), grains.ErrNoSuchKind)
 		require.ErrorIs(t, txn.Saga[int]("travel").At(b, "a").Start(ctx, 1), grains.ErrIncompatible)
+
 		for _, size := range []int{-1, 0, 1001} {
 			_, err := Travel.List(ctx, b, txn.Stuck, "", size)
 			require.ErrorIs(t, err, txn.ErrRunLimit)
 		}
+
 		_, err := Travel.List(ctx, b, txn.Stuck, "page two", 1)
 		require.ErrorIs(t, err, txn.ErrRunLimit)
 	})
@@ -350,6 +395,7 @@ func TestADeviceStartsARunIfItMay(t *testing.T) {
 			}
 			return errors.New("not yours")
 		}})
+
 		ctx := t.Context()
 		phone := c.Device("alice")
 		online, err := phone.Online(ctx)
@@ -358,6 +404,7 @@ func TestADeviceStartsARunIfItMay(t *testing.T) {
 		require.NoError(t, run.Start(ctx, Trip{Fails: "confirm"}))
 		require.ErrorIs(t, run.Abandon(ctx), grains.ErrDenied)
 		require.ErrorIs(t, Leave.At(online, "bob").Start(ctx, Trip{}), grains.ErrDenied)
+
 		_, err = Leave.List(ctx, online, txn.Unfinished, "", 1)
 		require.ErrorIs(t, err, grains.ErrDenied)
 		time.AfterFunc(45*time.Second, func() { assert.NoError(t, Approved.Send(ctx, run, "ada")) }) // later than one call may take
@@ -382,7 +429,9 @@ func TestAPivotThatLeavesTooMuchDataIsNotGivenUp(t *testing.T) {
 		t.Note = strings.Repeat("x", 300<<10)
 		return pay(ctx, c, t)
 	}, nil).Named("pay")
-	plain, pivot := txn.Saga("plain", seatStep, wordy), txn.Saga("pivot", seatStep, wordy.Pivot())
+
+	plain := txn.Saga("plain", seatStep, wordy)
+	pivot := txn.Saga("pivot", seatStep, wordy.Pivot())
 	with(t, 1, sagas{plain, pivot}, func(t *testing.T, b *bench) {
 		b.fails(b.start(plain, "a", Trip{}), "pay", nil, "seat", "unseat")
 		run := b.start(pivot, "b", Trip{})
@@ -399,6 +448,7 @@ func TestAStepWhoseChangesAreTooLargeIsStuck(t *testing.T) {
 		}
 		return err
 	}, nil).Named("large")
+
 	s := txn.Saga("s", seatStep, large)
 	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
 		run := b.start(s, "a", Trip{})

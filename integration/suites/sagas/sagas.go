@@ -59,10 +59,12 @@ func note(ctx context.Context, c grains.Caller, t *Trip, what string) error {
 	if err := GetDiary(c, txn.TryOf(ctx).Run).Note(ctx, what); err != nil {
 		return err
 	}
+
 	t.Made = append(t.Made, what)
 	if t.Fails == what {
 		return ErrSoldOut
 	}
+
 	return nil
 }
 
@@ -72,10 +74,12 @@ func ask(ctx context.Context, c grains.Caller, t *Trip, what string) error {
 	if err := GetGate(c, "").Ask(ctx, Request{try.Run, what, grains.CallKey(ctx), try.Key}); err != nil {
 		return err
 	}
+
 	t.Made = append(t.Made, what)
 	if t.Fails == what {
 		return txn.Final(ErrDeclined)
 	}
+
 	return nil
 }
 

@@ -31,6 +31,7 @@ func TestAStartFindsARunThatHasLeftMemory(t *testing.T) {
 		b.start(Travel, "finished", Trip{Fails: "room"})
 		run := b.start(Leave, "waits", Trip{Fails: "confirm"})
 		require.NoError(t, Approved.Send(t.Context(), run, "Ann"))
+
 		b.completes(run, "seat", "approve", "confirm")
 		require.Equal(t, []string{"seat", "approve", "confirm"}, b.notes("waits"))
 		b.ended("finished", "")
@@ -44,11 +45,13 @@ func TestAStartThatIsUndoneMakesNoStep(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		run := b.start(s, "a", Trip{})
 		b.completes(run, "seat")
+
 		require.ErrorIs(t, txn.Atomic(t.Context(), b, func(ctx context.Context) error {
 			require.NoError(t, run.Delete(ctx))
 			require.NoError(t, run.Start(ctx, Trip{}))
 			return errLost
 		}), errLost)
+
 		time.Sleep(3 * time.Second)
 		_, err := run.Status(t.Context())
 		require.ErrorIs(t, err, txn.ErrNoRun)

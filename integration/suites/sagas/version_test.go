@@ -29,8 +29,12 @@ func TestNewVersions(t *testing.T) {
 		calling, waiting []string // what the runs make
 		problem          string
 	}{
-		"finishes": {build: second.Finishes(1, seatStep, payStep, okStep), calling: []string{"seat", "pay", "approve"}, waiting: []string{"seat", "pay", "approve"}},
-		"moves":    {build: second.Moves(1, insure), calling: []string{"seat", "pay", "room", "approve"}, waiting: []string{"seat", "pay", "room", "approve"}},
+		"finishes": {
+			build:   second.Finishes(1, seatStep, payStep, okStep),
+			calling: []string{"seat", "pay", "approve"},
+			waiting: []string{"seat", "pay", "approve"},
+		},
+		"moves": {build: second.Moves(1, insure), calling: []string{"seat", "pay", "room", "approve"}, waiting: []string{"seat", "pay", "room", "approve"}},
 		"finishes what cannot move": {build: unpaid.Moves(1, nil).Finishes(1, seatStep, payStep, okStep),
 			calling: []string{"seat", "pay", "approve"}, waiting: []string{"seat", "pay", "approve"}},
 		"cannot move":          {build: unpaid.Moves(1, nil), problem: "cannot move from version 1, because version 2 lacks the c"},
@@ -43,9 +47,11 @@ func TestNewVersions(t *testing.T) {
 				ctx := t.Context()
 				waiting := b.start(first, "waiting", Trip{})
 				require.True(t, b.status(waiting).Awaits)
+
 				b.loses("pay")
 				calling := b.start(first, "calling", Trip{})
 				require.Equal(t, 1, b.status(calling).Tries)
+
 				b.upgrade(0, c.build)
 				b.loses()
 				require.NoError(t, Approved.Send(ctx, calling, ""))
@@ -57,9 +63,12 @@ func TestNewVersions(t *testing.T) {
 					require.Contains(t, before.Problem, c.problem)
 					require.Equal(t, []string{"waiting", "calling"}, b.listed(first, txn.Stuck))
 					require.Equal(t, []string{"seat"}, b.notes("waiting"))
+
 					b.upgrade(0, first)
-					c.calling, c.waiting = []string{"seat", "pay", "approve"}, []string{"seat", "pay", "approve"}
+					c.calling = []string{"seat", "pay", "approve"}
+					c.waiting = []string{"seat", "pay", "approve"}
 				}
+
 				b.completes(calling, c.calling...)
 				b.completes(waiting, c.waiting...)
 				require.Equal(t, []string{"pay"}, b.of("calling"), "the key stays")
@@ -141,17 +150,21 @@ func TestOptionsOfABegunCallStay(t *testing.T) {
 				b.loses("pay")
 				run := b.start(first, "a", Trip{})
 				require.Equal(t, "pay", b.status(run).Step)
+
 				b.upgrade(0, saga(c.after))
 				time.Sleep(10 * time.Second)
 				require.Equal(t, txn.Running, b.status(run).Phase)
+
 				b.loses()
 				require.NoError(t, run.Resume(t.Context()))
 				require.True(t, b.status(run).Awaits)
+
 				if c.cancels {
 					require.NoError(t, run.Cancel(t.Context()))
 					b.fails(run, "approved", txn.ErrCancelled, "seat", "pay", "refund", "unseat")
 					return
 				}
+
 				require.ErrorIs(t, run.Cancel(t.Context()), txn.ErrTooLate)
 				time.Sleep(2 * time.Minute)
 				require.NoError(t, Approved.Send(t.Context(), run, ""))

@@ -41,6 +41,7 @@ func (w *world) Serve(ctx context.Context, r Request) error {
 	}
 	w.keys[r.Key], w.keys[r.StepKey] = true, true
 	w.mu.Unlock()
+
 	return w.after(ctx, r.Run, r.What)
 }
 
@@ -51,9 +52,11 @@ func (w *world) after(ctx context.Context, run, what string) error {
 	w.asked[run+" "+what] = append(w.asked[run+" "+what], time.Now())
 	then := w.then
 	w.mu.Unlock()
+
 	if then == nil {
 		return nil
 	}
+
 	return then(ctx, run, what)
 }
 
@@ -83,10 +86,12 @@ func (w *world) of(run string) []string {
 func (w *world) pauses(run, what string) (all []int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	at := w.asked[run+" "+what]
 	for i := 1; i < len(at); i++ {
 		all = append(all, int(at[i].Sub(at[i-1]).Round(time.Second)/time.Second))
 	}
+
 	return all
 }
 
@@ -172,9 +177,11 @@ func (b *bench) fails(run txn.Run[Trip], step string, cause error, made ...strin
 	var f *txn.Failure
 	require.ErrorAs(b.t, err, &f)
 	require.Equal(b.t, step, f.Step)
+
 	if cause != nil {
 		require.ErrorIs(b.t, err, cause)
 	}
+
 	require.Equal(b.t, made, data.Made)
 }
 
@@ -198,13 +205,17 @@ func (b *bench) notes(id string) []string {
 func (b *bench) listed(s txn.SagaOf[Trip], which txn.Selection) (ids []string) {
 	b.t.Helper()
 	time.Sleep(time.Second)
+
 	for after := ""; ; {
 		page, err := s.List(b.t.Context(), b, which, after, 2)
 		require.NoError(b.t, err)
+
 		for _, run := range page.Runs {
 			ids = append(ids, run.ID)
 		}
-		if after = page.Next; after == "" {
+
+		after = page.Next
+		if after == "" {
 			require.Len(b.t, ids, page.Total)
 			return ids
 		}
@@ -216,20 +227,30 @@ type outcome struct{ made, notes, effects []string }
 
 // outcomes by the step that fails.
 var outcomes = map[string]outcome{
-	"":        {[]string{"seat", "pay", "room", "mail", "confirm"}, []string{"seat", "room", "confirm"}, []string{"pay", "mail"}},
-	"seat":    {},
-	"pay":     {[]string{"seat", "refund", "unseat"}, []string{"seat", "unseat"}, []string{"pay", "refund"}},
-	"room":    {[]string{"seat", "pay", "refund", "unseat"}, []string{"seat", "unseat"}, []string{"pay", "refund"}},
-	"mail":    {[]string{"seat", "pay", "room", "unmail", "unroom", "refund", "unseat"}, []string{"seat", "room", "unroom", "unseat"}, []string{"pay", "mail", "unmail", "refund"}},
-	"confirm": {[]string{"seat", "pay", "room", "mail", "unmail", "unroom", "refund", "unseat"}, []string{"seat", "room", "unroom", "unseat"}, []string{"pay", "mail", "unmail", "refund"}},
+	"":     {[]string{"seat", "pay", "room", "mail", "confirm"}, []string{"seat", "room", "confirm"}, []string{"pay", "mail"}},
+	"seat": {},
+	"pay":  {[]string{"seat", "refund", "unseat"}, []string{"seat", "unseat"}, []string{"pay", "refund"}},
+	"room": {[]string{"seat", "pay", "refund", "unseat"}, []string{"seat", "unseat"}, []string{"pay", "refund"}},
+	"mail": {
+		[]string{"seat", "pay", "room", "unmail", "unroom", "refund", "unseat"},
+		[]string{"seat", "room", "unroom", "unseat"},
+		[]string{"pay", "mail", "unmail", "refund"},
+	},
+	"confirm": {
+		[]string{"seat", "pay", "room", "mail", "unmail", "unroom", "refund", "unseat"},
+		[]string{"seat", "room", "unroom", "unseat"},
+		[]string{"pay", "mail", "unmail", "refund"},
+	},
 }
 
 // ended checks a run of Travel, without waiting for it.
 func (b *bench) ended(id, fails string) {
 	b.t.Helper()
-	run, want := Travel.At(b, id), outcomes[fails]
+	run := Travel.At(b, id)
+	want := outcomes[fails]
 	require.Equal(b.t, want.notes, b.notes(id), id) // first: a call of the run would activate it
 	require.Equal(b.t, want.effects, b.of(id), id)
+
 	switch fails {
 	case "":
 		b.completes(run, want.made...)

@@ -85,7 +85,9 @@ func TestDelayingAndCancellingArePartOfATransaction(t *testing.T) {
 
 		f.fromEverywhere(func(ctx context.Context, c grains.Caller) {
 			for _, result := range []error{nil, errUndo} {
-				key, before, after := f.newKey(), f.newID(), f.newID()
+				key := f.newKey()
+				before := f.newID()
+				after := f.newID()
 				assert.NoError(t, GetRoom(grains.Delayed(c, "before", due), key).Ring(ctx, before))
 
 				assert.Equal(t, result, txn.Atomic(ctx, c, func(ctx context.Context) error {
@@ -192,7 +194,9 @@ func TestATransactionOfACancelledCallDoesNotFindIt(t *testing.T) {
 // In microsoft/service-fabric-issues#178, a reminder that had fired came back after a restart.
 func TestDelayedCallsSurviveARestartUntilTheyHaveRun(t *testing.T) {
 	withAnyLedgers(t, func(t *testing.T, f *fixture) {
-		early, late, lateDue := f.newID(), f.newID(), in(time.Hour)
+		early := f.newID()
+		late := f.newID()
+		lateDue := in(time.Hour)
 		require.NoError(t, GetRoom(grains.Delayed(f, "early", in(time.Second)), "room").Ring(f.ctx, early))
 		require.NoError(t, GetRoom(grains.Delayed(f, "late", lateDue), "room").Ring(f.ctx, late))
 		time.Sleep(3 * time.Second)
@@ -207,7 +211,8 @@ func TestDelayedCallsSurviveARestartUntilTheyHaveRun(t *testing.T) {
 
 func TestDelayedCallsAreListedAndErased(t *testing.T) {
 	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
-		id, due := f.newID(), in(time.Hour)
+		id := f.newID()
+		due := in(time.Hour)
 		require.NoError(t, GetRoom(grains.Delayed(f, "wake-up", due.In(time.FixedZone("JST", 9*60*60))), "room").Ring(f.ctx, id))
 
 		listed := f.reminders("room")
@@ -233,7 +238,8 @@ func TestDelayedCallsAreListedAndErased(t *testing.T) {
 
 func TestADelayedCallThatFailsBecomesADeadLetterOfItsMethod(t *testing.T) {
 	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
-		id, due := f.action(func(context.Context, Self) error { return errUndo }), in(time.Second)
+		id := f.action(func(context.Context, Self) error { return errUndo })
+		due := in(time.Second)
 		require.NoError(t, GetRoom(grains.Delayed(f, "visit", due), "room").Knock(f.ctx, id))
 		time.Sleep(5 * time.Second)
 
@@ -273,7 +279,8 @@ func TestWhatDelayedRefuses(t *testing.T) {
 
 func TestACallCanBeReplacedWhenItsGrainIsFull(t *testing.T) {
 	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
-		id, due := f.newID(), time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
+		id := f.newID()
+		due := time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
 		delay := func(ctx context.Context, c grains.Caller, n int) error {
 			return GetRoom(grains.Delayed(c, fmt.Sprint(n), due), "room").Ring(ctx, id)
 		}

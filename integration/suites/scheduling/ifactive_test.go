@@ -43,7 +43,8 @@ func TestIfActiveReachesOnlyActiveGrains(t *testing.T) {
 func TestATransactionGoesOnAfterErrNotActive(t *testing.T) {
 	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
 		f.fromEverywhere(func(ctx context.Context, c grains.Caller) {
-			key, rung := f.newKey(), f.newID()
+			key := f.newKey()
+			rung := f.newID()
 
 			err := txn.Atomic(ctx, c, func(ctx context.Context) error { return GetRoom(grains.IfActive(c), key).Ping(ctx) })
 			assert.ErrorIs(t, err, grains.ErrNotActive)
@@ -127,6 +128,7 @@ func TestAnIteratorOfIfActiveIsLostWithItsGrain(t *testing.T) {
 						time.Sleep(100 * time.Millisecond)
 					}
 				}
+
 				return err
 			}
 

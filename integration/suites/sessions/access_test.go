@@ -47,12 +47,17 @@ func testEverythingIsAuthorized(t *testing.T, ledgers int) {
 			return nil
 		},
 	})
+
 	ctx, alice, caller, bob := f.ctx, f.connect("alice", f.urls[0]), f.connect("caller", f.urls[0]), f.connect("bob", f.urls[0])
 	block := func(c grains.Caller, do func(context.Context) error) error { return txn.Atomic(ctx, c, do) }
 	for i := range spread {
 		add := func(c grains.Caller) func(context.Context) error {
-			return func(ctx context.Context) error { _, err := GetDesk(c, int64(i)).Add(ctx, 1); return err }
+			return func(ctx context.Context) error {
+				_, err := GetDesk(c, int64(i)).Add(ctx, 1)
+				return err
+			}
 		}
+
 		for name, try := range map[string]func(c grains.Caller) error{
 			"call":  func(c grains.Caller) error { return add(c)(ctx) },
 			"block": func(c grains.Caller) error { return block(c, add(c)) },
@@ -60,18 +65,31 @@ func testEverythingIsAuthorized(t *testing.T, ledgers int) {
 			"write in a block": func(c grains.Caller) error {
 				return block(c, func(ctx context.Context) error { return bank.Sent.At(c, account(i)).Add(ctx, 1) })
 			},
-			"read": func(c grains.Caller) error { _, err := bank.Sent.At(c, account(i)).Value(ctx); return err },
-			"read in a block": func(c grains.Caller) error {
-				return block(c, func(ctx context.Context) error { _, err := bank.Sent.At(c, account(i)).Value(ctx); return err })
+			"read": func(c grains.Caller) error {
+				_, err := bank.Sent.At(c, account(i)).Value(ctx)
+				return err
 			},
-			"keys": func(c grains.Caller) error { _, err := wire.Of(c).Keys(ctx, "bank.sent"); return err },
-			"view": func(c grains.Caller) error { _, err := dataflow.On(c, Even).Len(ctx); return err },
+			"read in a block": func(c grains.Caller) error {
+				return block(c, func(ctx context.Context) error {
+					_, err := bank.Sent.At(c, account(i)).Value(ctx)
+					return err
+				})
+			},
+			"keys": func(c grains.Caller) error {
+				_, err := wire.Of(c).Keys(ctx, "bank.sent")
+				return err
+			},
+			"view": func(c grains.Caller) error {
+				_, err := dataflow.On(c, Even).Len(ctx)
+				return err
+			},
 		} {
 			require.NoError(t, try(alice), name)
 			err := try(bob)
 			require.ErrorIs(t, err, grains.ErrDenied, name)
 			require.ErrorContains(t, err, no.Error(), name)
 		}
+
 		require.NoError(t, add(caller)(ctx))
 		require.ErrorIs(t, block(caller, add(caller)), grains.ErrDenied, "it may call, but not change grains in its own block")
 		require.EqualValues(t, 3, must(GetDesk(alice, int64(i)).Sum(ctx)))
@@ -120,6 +138,7 @@ func TestIDsAndBlocksOfOthersAreRefused(t *testing.T) {
 // A client that was quiet for long finds that the ledger has forgotten its number.
 func TestBlockGetsAnotherNumber(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	c := f.connect("alice", f.urls[0])
 	var id txn.ID
@@ -129,6 +148,7 @@ func TestBlockGetsAnotherNumber(t *testing.T) {
 		return err
 	}
 	require.NoError(t, txn.Atomic(f.ctx, c, add))
+
 	must(f.bare("alice", f.urls[0]).ask(session.ServiceLedger, protocol.Request{Op: protocol.End, ID: id}))
 	require.NoError(t, txn.Atomic(f.ctx, c, add))
 	require.EqualValues(t, 2, must(GetDesk(c, 1).Sum(f.ctx)))
@@ -201,6 +221,7 @@ func TestSessionsAreRefusedWithAReason(t *testing.T) {
 
 func TestLoginIsCheckedAgain(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	var asked atomic.Int32
 	url := f.serve(f.silos[0].Edges(func(r *http.Request) (string, error) {
@@ -208,14 +229,19 @@ func TestLoginIsCheckedAgain(t *testing.T) {
 		principal, err := byToken(r)
 		return strings.TrimSuffix(principal, " renewed"), err
 	}, silo.EdgeConfig{Every: tick}))
+
 	for _, last := range []string{"expired", "bob"} {
 		var now atomic.Value
 		now.Store("alice")
 		sessions := make(chan *session.Session, 16)
 		l := must(remote.Keep(remote.Config{
 			URLs: url, Token: func(context.Context) (string, error) { return now.Load().(string), nil },
-			Attach: func(s *session.Session, _ session.Welcome) (func(), error) { sessions <- s; return nil, nil },
+			Attach: func(s *session.Session, _ session.Welcome) (func(), error) {
+				sessions <- s
+				return nil, nil
+			},
 		}))
+
 		life := (<-sessions).Context()
 		now.Store("alice renewed")
 		before := asked.Load()
@@ -229,26 +255,39 @@ func TestLoginIsCheckedAgain(t *testing.T) {
 
 func TestClientStaysWithItsCluster(t *testing.T) {
 	t.Parallel()
-	f, other := start(t, 1, silo.Config{}), start(t, 1, silo.Config{})
+
+	f := start(t, 1, silo.Config{})
+	other := start(t, 1, silo.Config{})
 	c := f.connect("alice", f.urls[0], other.urls[0])
 	require.NoError(t, f.silos[0].Stop(f.ctx))
 	ctx, cancel := context.WithTimeout(f.ctx, time.Second)
 	defer cancel()
+
 	require.Error(t, Numbers.On(c).Add(ctx, 1))
 	require.Zero(t, must(Numbers.On(other.silos[0]).Len(f.ctx)))
 }
 
 func TestCertificates(t *testing.T) {
 	t.Parallel()
+
 	var principal atomic.Value
-	f := start(t, 1, silo.Config{Authorize: func(_ context.Context, c grains.Call) error { principal.Store(c.Principal); return nil }})
+	f := start(t, 1, silo.Config{Authorize: func(_ context.Context, c grains.Call) error {
+		principal.Store(c.Principal)
+		return nil
+	}})
+
 	ca := must(certtest.New(t.TempDir()))
 	cert, key, err := ca.Issue("server", "localhost")
 	require.NoError(t, err)
 	server := httptest.NewUnstartedServer(f.silos[0].Edges(func(r *http.Request) (string, error) {
 		return r.TLS.PeerCertificates[0].Subject.CommonName, nil
 	}))
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(cert, key))}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}
+	server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(cert, key))},
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+		ClientCAs:    x509.NewCertPool(),
+	}
+
 	server.TLS.ClientCAs.AppendCertsFromPEM(must(os.ReadFile(ca.File)))
 	server.StartTLS()
 	defer server.Close()
@@ -258,6 +297,7 @@ func TestCertificates(t *testing.T) {
 	url := strings.Replace(server.URL, "https://127.0.0.1", "wss://localhost", 1)
 	c := must(cluster.Connect(f.ctx, cluster.Config{Silos: url, TLS: cluster.TLS{Cert: cert, Key: key, CA: ca.File}, Logger: quiet}))
 	defer c.Close()
+
 	must(GetDesk(c, 1).Add(f.ctx, 1))
 	require.Equal(t, "alice", principal.Load())
 }

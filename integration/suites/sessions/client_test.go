@@ -64,7 +64,10 @@ func checkErrors(t *testing.T, ctx context.Context, at grains.Caller, id bank.Ac
 	require.True(t, errors.Is(err, grains.ErrUnknown) || errors.Is(err, context.DeadlineExceeded), "%v", err)
 }
 
-func TestCalls(t *testing.T) { t.Parallel(); bothWays(t, testCalls) }
+func TestCalls(t *testing.T) {
+	t.Parallel()
+	bothWays(t, testCalls)
+}
 
 func testCalls(t *testing.T, w way) {
 	f := w.start(t, 3, silo.Config{})
@@ -76,12 +79,16 @@ func testCalls(t *testing.T, w way) {
 			pokes.Add(1)
 		}
 	})))
+
 	for i := range spread {
 		for _, at := range []grains.Caller{c, f.silos[0], f.silos[1], f.silos[2]} {
 			checkErrors(t, ctx, at, account(i), at == grains.Caller(c) && f.way == byWebSocket)
 		}
-		a, d := bank.GetAccount(c, account(i)), GetDesk(c, int64(i))
+
+		a := bank.GetAccount(c, account(i))
+		d := GetDesk(c, int64(i))
 		require.EqualValues(t, 5, must(a.Deposit(ctx, 5)))
+
 		_, err := a.Big(ctx, 2<<20)
 		require.ErrorIs(t, err, grains.ErrTooLarge)
 		_, err = d.Echo(ctx, make([]byte, 2<<20))
@@ -94,11 +101,13 @@ func testCalls(t *testing.T, w way) {
 			require.Equal(t, next, n)
 			next++
 		}
+
 		require.EqualValues(t, 300, next)
 		for range 200 {
 			require.NoError(t, d.Poke(tenant.With(ctx, "north")))
 		}
 	}
+
 	require.Eventually(t, func() bool { return pokes.Load() == 200*spread && c.OneWay().Pending == 0 }, patience, tick)
 	require.Equal(t, grains.OneWayCounts{Delivered: 200 * spread}, c.OneWay())
 
@@ -111,9 +120,11 @@ func testCalls(t *testing.T, w way) {
 
 func TestWhatAClientByWebSocketLacks(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	ctx, c := f.ctx, f.connect("alice", f.urls[0])
 	require.Empty(t, c.Membership().Living())
+
 	_, err := c.Audit(ctx)
 	require.ErrorIs(t, err, wire.ErrUnsupported)
 	_, err = c.Inspect(ctx, cluster.Inspection{})
@@ -123,7 +134,10 @@ func TestWhatAClientByWebSocketLacks(t *testing.T) {
 	require.ErrorIs(t, err, cluster.ErrOffline)
 }
 
-func TestVariablesAndViews(t *testing.T) { t.Parallel(); bothWays(t, testVariablesAndViews) }
+func TestVariablesAndViews(t *testing.T) {
+	t.Parallel()
+	bothWays(t, testVariablesAndViews)
+}
 
 func testVariablesAndViews(t *testing.T, w way) {
 	f := w.start(t, 3, silo.Config{MaxMessage: 64 << 10})
@@ -187,6 +201,7 @@ func testBlocks(t *testing.T, f *fixture) {
 			}
 		})
 	}
+
 	all.Wait()
 	sum := func() int64 {
 		return must(txn.AtomicValue(ctx, c, func(ctx context.Context) (sum int64, err error) {
@@ -195,6 +210,7 @@ func testBlocks(t *testing.T, f *fixture) {
 				n, err = GetDesk(c, i).Sum(ctx)
 				sum += n
 			}
+
 			return sum, err
 		}))
 	}
@@ -210,20 +226,24 @@ func testBlocks(t *testing.T, f *fixture) {
 			require.NoError(t, bank.Journal.At(c, "x").Add(ctx, "note"))
 			require.True(t, must(bank.Journal.At(c, "x").Contains(ctx, "note")), "a block sees its own changes")
 			require.ErrorIs(t, GetDesk(c, 0).Poke(ctx), wire.ErrOneWayInBlock)
+
 			if err := bank.Journal.At(clients[1], "x").Add(ctx, "foreign"); f.way == byPort {
 				require.NoError(t, err, "the block is in this process, so another client joins it")
 			} else {
 				require.ErrorIs(t, err, txn.ErrOutsideBlock)
 			}
+
 			return end()
 		})
 	}
 	require.Equal(t, own, undone(func() error { return own }))
 	require.PanicsWithValue(t, own, func() { _ = undone(func() error { panic(own) }) })
 	require.EqualValues(t, 100, sum())
+
 	if _, err := GetDesk(c, 0).Add(over, 1); f.way == byWebSocket { // By port the call reaches the grain's silo.
 		require.ErrorIs(t, err, grains.ErrNotExecuted)
 	}
+
 	require.EqualValues(t, 100, sum(), "a call in a block that is over has no effect")
 	require.Zero(t, must(bank.Journal.At(c, "x").Len(ctx)))
 
@@ -241,30 +261,44 @@ func TestBlockRunsAgainAfterCallOfUnknownFate(t *testing.T) {
 
 func testBlockRunsAgainAfterCallOfUnknownFate(t *testing.T, w way) {
 	f := w.start(t, 1, silo.Config{})
-	c, attempts := f.connect("alice", f.urls[0]), 0
+	c := f.connect("alice", f.urls[0])
+	attempts := 0
 	require.NoError(t, txn.Atomic(f.ctx, c, func(ctx context.Context) error {
-		if attempts++; attempts > 1 {
+		attempts++
+		if attempts > 1 {
 			return nil
 		}
+
 		ctx, cancel := context.WithCancel(ctx)
 		returned := make(chan struct{})
 		defer close(returned)
-		f.once("Add", func() { cancel(); <-returned })
+
+		f.once("Add", func() {
+			cancel()
+			<-returned
+		})
+
 		_, err := GetDesk(c, 1).Add(ctx, 1)
 		require.ErrorIs(t, err, grains.ErrUnknown)
 		return nil
 	}))
+
 	require.Equal(t, 2, attempts)
 	require.Zero(t, must(GetDesk(c, 1).Sum(f.ctx)))
 }
 
 func TestOverload(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	c := f.connect("alice", f.urls[0])
 	var running atomic.Int32
 	release := make(chan struct{})
-	f.probe.Store(new(Probe(func(context.Context, string) { running.Add(1); <-release })))
+	f.probe.Store(new(Probe(func(context.Context, string) {
+		running.Add(1)
+		<-release
+	})))
+
 	var all sync.WaitGroup
 	for i := range int64(1024) {
 		all.Go(func() {
@@ -275,6 +309,7 @@ func TestOverload(t *testing.T) {
 			assert.NoError(t, err)
 		})
 	}
+
 	require.Eventually(t, func() bool { return running.Load() == 1024 }, patience, tick)
 	_, err := GetDesk(c, -1).Echo(f.ctx, nil)
 	require.ErrorIs(t, err, grains.ErrOverloaded)

@@ -20,7 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-func TestCutInTheMiddleOfACall(t *testing.T) { t.Parallel(); bothWays(t, testCutInTheMiddleOfACall) }
+func TestCutInTheMiddleOfACall(t *testing.T) {
+	t.Parallel()
+	bothWays(t, testCutInTheMiddleOfACall)
+}
 
 func testCutInTheMiddleOfACall(t *testing.T, w way) {
 	f := w.start(t, 3, silo.Config{})
@@ -53,7 +56,8 @@ func testCutInTheMiddleOfACall(t *testing.T, w way) {
 	for n, err := range GetDesk(r, 1).Count(ctx, 500) {
 		require.NoError(t, err)
 		require.Equal(t, count, n)
-		if count++; count%100 == 0 {
+		count++
+		if count%100 == 0 {
 			r.cut()
 		}
 	}
@@ -88,14 +92,20 @@ func testALaterTryDoesNotHideAnEarlierOne(t *testing.T, w way) {
 	assert.NotErrorIs(t, err, grains.ErrNotExecuted)
 	require.EqualValues(t, 5, must(d.Add(txn.Retry(f.ctx, id), 5)))
 
-	f.once("Add", func() { expelled.Store(true); r.cut() })
+	f.once("Add", func() {
+		expelled.Store(true)
+		r.cut()
+	})
 	_, err = d.AddAgain(f.ctx, 1)
 	assert.ErrorIs(t, err, grains.ErrUnknown)
 	assert.NotErrorIs(t, err, grains.ErrDenied)
 	expelled.Store(false)
 	require.EqualValues(t, 6, must(d.Sum(f.ctx)))
 
-	f.once("Sum", func() { expelled.Store(true); r.cut() })
+	f.once("Sum", func() {
+		expelled.Store(true)
+		r.cut()
+	})
 	_, err = d.Sum(f.ctx)
 	require.ErrorIs(t, err, grains.ErrDenied, "a read leaves nothing in doubt")
 }
@@ -110,8 +120,10 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 				(*do)()
 			}
 		}
+
 		return nil
 	}})
+
 	ctx, r := f.ctx, f.roam("alice", f.urls...)
 	d := GetDesk(r, 1)
 
@@ -133,9 +145,14 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 		submit := make(chan struct{})
 		err = txn.Atomic(ctx, r, func(ctx context.Context) error {
 			_, err := d.Add(ctx, 1) // The hook is asked after this call too.
-			atDecision.Store(new(func() { r.cut(); <-submit }))
+			atDecision.Store(new(func() {
+				r.cut()
+				<-submit
+			}))
+
 			return err
 		})
+
 		doubt, ok := errors.AsType[*txn.InDoubt](err)
 		require.True(t, ok, "%v", err)
 		want := txn.Committed
@@ -145,10 +162,12 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 		} else {
 			sum++
 		}
+
 		close(submit)
 		for must(d.Sum(ctx)) < sum { // a reader does not wait for a decision that is on its way, and a question would abort it
 			time.Sleep(time.Millisecond)
 		}
+
 		require.Equal(t, sum, must(d.Sum(ctx)))
 		require.Equal(t, want, must(txn.Outcome(ctx, r, doubt.ID)))
 	}
@@ -156,6 +175,7 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 
 func TestWriteWithAnIDCountsOnceAcrossSilos(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 3, silo.Config{})
 	ctx, r := f.ctx, f.roam("alice", f.urls...)
 	everywhere := variable.WithLevel(ctx, variable.All)
@@ -189,11 +209,16 @@ func TestObserversThatHangOrFail(t *testing.T) {
 func testObserversThatHangOrFail(t *testing.T, w way) {
 	const said, room = 3000, 1024
 	f := w.start(t, 1, silo.Config{})
-	c, d, late, heard := f.connect("alice", f.urls...), GetDesk(f.silos[0], 1), make(bell), make(bell)
+	c := f.connect("alice", f.urls...)
+	d := GetDesk(f.silos[0], 1)
+	late := make(bell)
+	heard := make(bell)
 	slow, stop, err := ObserveBell(c, late)
 	require.NoError(t, err)
+
 	failing, _, err := ObserveBell(c, bellFunc(func(n int64) {
-		switch heard <- n; n % 100 {
+		heard <- n
+		switch n % 100 {
 		case 1:
 			panic("boo")
 		case 2:
@@ -202,21 +227,26 @@ func testObserversThatHangOrFail(t *testing.T, w way) {
 	}))
 	require.NoError(t, err)
 	require.ErrorContains(t, slow.Rung(f.ctx, 0), "observers are called by grains and services")
+
 	for n := range int64(said) {
 		require.NoError(t, d.Ring(f.ctx, slow, n))
 		require.NoError(t, d.Ring(f.ctx, failing, n))
 		require.Equal(t, n, <-heard)
 	}
+
 	if w == byPort { // A session does not tell the silo what it drops.
 		require.Eventually(t, func() bool { return f.silos[0].Stats().Observers.Dropped > said/2 }, patience, tick)
 	}
+
 	for n := range int64(room) {
 		require.Equal(t, n, <-late)
 	}
+
 	require.NoError(t, d.Ring(f.ctx, slow, said))
 	for n := <-late; n < said/2; n = <-late {
 		require.EqualValues(t, room, n, "one call ran, and what found no room is dropped")
 	}
+
 	stop()
 	require.Eventually(t, func() bool { return errors.Is(d.Ring(f.ctx, slow, 0), grains.ErrObserverGone) }, patience, tick)
 
@@ -277,6 +307,7 @@ func testSiloThatStopsLeavesNothingInDoubt(t *testing.T, w way) {
 			}
 		})
 	}
+
 	require.Eventually(t, func() bool { return made.Load() > 100 }, patience, tick)
 	require.NoError(t, f.silos[0].Stop(f.ctx))
 	stopped.Store(true)

@@ -60,12 +60,14 @@ func newDesk(probe Probe) *desk { return &desk{probe: probe} }
 
 func (d *desk) Add(ctx context.Context, n int64) (int64, error) {
 	defer d.probe(ctx, "Add")
+
 	return txn.AtomicValue(ctx, d, func(ctx context.Context) (sum int64, err error) {
 		err = d.sum.Update(ctx, func(s *int64) error {
 			*s += n
 			sum = *s
 			return nil
 		})
+
 		return sum, err
 	})
 }

@@ -67,12 +67,15 @@ func startOn(t *testing.T, network *silo.Network, n int, config silo.Config) *fi
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	t.Cleanup(cancel)
 	f := &fixture{t: t, ctx: ctx, network: network}
-	config.Network, config.Logger = network, quiet
+	config.Network = network
+	config.Logger = quiet
+
 	config.Grains = slices.Concat(bank.Grains(), Grains(func(ctx context.Context, method string) {
 		if probe := f.probe.Load(); probe != nil {
 			(*probe)(ctx, method)
 		}
 	}))
+
 	all, err := rig.Start(ctx, n, config)
 	require.NoError(t, err)
 	f.silos = all.Silos
@@ -80,9 +83,11 @@ func startOn(t *testing.T, network *silo.Network, n int, config silo.Config) *fi
 		t.Cleanup(func() { _ = s.Stop(t.Context()) }) // That has ended: nobody waits for grains to move.
 		f.urls = append(f.urls, f.serve(s.Edges(byToken)))
 	}
+
 	c, err := cluster.Connect(ctx, cluster.Config{Silos: all.Configs[0].Join, Network: config.Network.Messages, Logger: quiet})
 	require.NoError(t, err)
 	defer c.Close()
+
 	require.Eventually(t, func() bool { return len(c.View().Living()) == n && c.View().Settled() }, patience, tick)
 	return f
 }
@@ -147,10 +152,13 @@ func (f *fixture) connect(principal string, urls ...string) *cluster.Client {
 		config = cluster.Config{Silos: f.silos[0].Addr(), Listen: f.lastPort(), Network: f.network.Messages}
 		config.Network.Certify(config.Listen, principal)
 	}
-	config.Grains, config.Logger = shared(), quiet
+
+	config.Grains = shared()
+	config.Logger = quiet
 	c, err := cluster.Connect(f.ctx, config)
 	require.NoError(f.t, err)
 	f.t.Cleanup(func() { assert.NoError(f.t, c.Close()) })
+
 	return c
 }
 
@@ -192,19 +200,22 @@ func (w watched) Read(ctx context.Context) ([]byte, error) {
 
 func (f *fixture) roam(principal string, urls ...string) *roamer {
 	if f.way == byPort {
-		c, addr := f.connect(principal), f.lastPort()
+		c := f.connect(principal)
+		addr := f.lastPort()
 		return &roamer{AtCaller: wire.NewCaller(wire.Of(c)), cut: func() {
 			for _, s := range f.silos {
 				f.network.Messages.Reset(addr, s.Addr())
 			}
 		}}
 	}
+
 	r := &roamer{lost: make(chan struct{}, 1)}
 	r.cut = func() { _ = (*r.conn.Load()).Close() }
 	kinds := map[string]wire.Kind{}
 	for _, k := range shared() {
 		kinds[k.Name()] = k
 	}
+
 	dials := 0
 	var err error
 	r.link, err = remote.Keep(remote.Config{
@@ -219,6 +230,7 @@ func (f *fixture) roam(principal string, urls ...string) *roamer {
 	require.NoError(f.t, err)
 	f.t.Cleanup(func() { assert.NoError(f.t, r.link.Close()) })
 	require.NoError(f.t, r.link.Await(f.ctx))
+
 	r.AtCaller = wire.NewCaller(r.link.Engine())
 	return r
 }
@@ -237,6 +249,7 @@ func (f *fixture) bare(principal, url string) bare {
 	s := session.New(c, session.Config{})
 	s.Start()
 	f.t.Cleanup(func() { s.Close(nil) })
+
 	return bare{s, f}
 }
 
@@ -245,6 +258,7 @@ func (b bare) ask(service session.Service, r protocol.Request) (*protocol.Reply,
 	if err != nil {
 		return nil, err
 	}
+
 	reply, err := protocol.DecodeReply(answer)
 	require.NoError(b.t, err)
 	return reply, reply.Error

@@ -19,12 +19,14 @@ func TestIdleSessionsAreCheap(t *testing.T) {
 	f := start(t, 1, silo.Config{})
 	server := httptest.NewTLSServer(f.silos[0].Edges(byToken))
 	defer server.Close()
+
 	dial := session.DialWith(server.Client())
 	open := func() {
 		c := must(dial(f.ctx, "wss"+strings.TrimPrefix(server.URL, "https")))
 		t.Cleanup(func() { _ = c.Close() })
 		must(session.Greet(f.ctx, c, session.Hello{Token: "alice"}))
 	}
+
 	used := func() (bytes, goroutines int) {
 		var m runtime.MemStats
 		runtime.GC()
@@ -32,11 +34,14 @@ func TestIdleSessionsAreCheap(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc + m.StackInuse), runtime.NumGoroutine()
 	}
+
 	open()
 	bytes, goroutines := used()
+
 	for range sessions {
 		open()
 	}
+
 	moreBytes, moreGoroutines := used()
 	t.Logf("%d bytes for both ends of a session", (moreBytes-bytes)/sessions)
 	require.Less(t, (moreBytes-bytes)/sessions, 45_000)

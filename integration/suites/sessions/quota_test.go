@@ -35,6 +35,7 @@ func simulate(t *testing.T, config graintest.Config, echo time.Duration, test fu
 			time.Sleep(echo)
 		}
 	})
+
 	synctest.Test(t, func(t *testing.T) { test(t, graintest.StartWith(t, config)) })
 }
 
@@ -50,14 +51,17 @@ func hasty(t *testing.T, c *graintest.Cluster, principal string) (bare, error) {
 	if _, err := session.Greet(t.Context(), conn, session.Hello{}); err != nil {
 		return bare{}, errors.Join(err, conn.Close())
 	}
+
 	s := session.New(conn, session.Config{})
 	s.Start()
 	t.Cleanup(func() { s.Close(nil) })
+
 	return bare{s, &fixture{t: t, ctx: t.Context()}}, nil
 }
 
 func requireOver(t *testing.T, err error, quota string) *grains.OverQuota {
 	t.Helper()
+
 	over, ok := errors.AsType[*grains.OverQuota](err)
 	require.True(t, ok, "%v", err)
 	require.Equal(t, quota, over.Quota)
@@ -65,6 +69,7 @@ func requireOver(t *testing.T, err error, quota string) *grains.OverQuota {
 	require.ErrorIs(t, err, grains.ErrOverloaded)
 	require.ErrorIs(t, err, grains.ErrNotExecuted)
 	require.NotErrorIs(t, err, grains.ErrDenied)
+
 	return over
 }
 
@@ -84,6 +89,7 @@ func echoes(t *testing.T, by grains.Caller, calls, size int) time.Duration {
 			assert.NoError(t, err)
 		})
 	}
+
 	all.Wait()
 	return time.Since(began)
 }
@@ -92,7 +98,8 @@ func TestQuestionsOfClientsEndNoBlockOfASilo(t *testing.T) {
 	for name, config := range map[string]graintest.Config{"one silo": {}, "several ledgers": {Silos: 3, Ledgers: 2}} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, config, 0, func(t *testing.T, c *graintest.Cluster) {
-				ctx, s := t.Context(), c.Silo(max(config.Silos-1, 0))
+				ctx := t.Context()
+				s := c.Silo(max(config.Silos-1, 0))
 				askers := []grains.Caller{online(t, c, "bob"), c}
 				var id txn.ID
 				runs := 0
@@ -109,15 +116,19 @@ func TestQuestionsOfClientsEndNoBlockOfASilo(t *testing.T) {
 								}
 							}
 						}
+
 						return Numbers.On(s).Add(inside, 1)
 					}))
 				}
+
 				block(true)
 				block(false)
 				require.Equal(t, 2, runs)
+
 				for _, by := range askers {
 					require.Equal(t, txn.Committed, must(txn.Outcome(ctx, by, id)))
 				}
+
 				if config.Silos > 1 {
 					c.Kill(2)
 					id.Seq++
@@ -132,21 +143,27 @@ func TestEntriesOfTheLedgerAreBounded(t *testing.T) {
 	simulate(t, graintest.Config{Quota: silo.Quota{Entries: 100}}, 0, func(t *testing.T, c *graintest.Cluster) {
 		register := func(principal string) (given int, err error) {
 			for s := must(hasty(t, c, principal)); given < 1000; given++ {
-				if _, err = s.ask(session.ServiceLedger, protocol.Request{Op: protocol.Register}); err != nil {
+				_, err = s.ask(session.ServiceLedger, protocol.Request{Op: protocol.Register})
+				if err != nil {
 					break
 				}
 			}
+
 			return given, err
 		}
+
 		first, err := register("bob")
 		requireOver(t, err, "Entries")
 		require.InDelta(t, 64, first, 8, "of one session")
+
 		second, err := register("bob")
 		requireOver(t, err, "Entries")
 		require.InDelta(t, 100, first+second, 2, "of one principal")
+
 		_, err = must(hasty(t, c, "bob")).ask(session.ServiceLedger, protocol.Request{Op: protocol.Outcome, ID: txn.ID{Client: 9, Seq: 1}})
 		requireOver(t, err, "Entries")
 		require.Contains(t, metrics(c.Silo(0)), `martinelli_quota_refusals_total{quota="Entries"} 3`)
+
 		for _, principal := range []string{"ada", "bob"} {
 			by := online(t, c, principal)
 			require.NoError(t, txn.Atomic(t.Context(), by, func(ctx context.Context) error { return Numbers.On(by).Add(ctx, 1) }))
@@ -161,6 +178,7 @@ func TestClientsWaitForTheirRate(t *testing.T) {
 		}
 		return q
 	}}
+
 	simulate(t, config, 0, func(t *testing.T, c *graintest.Cluster) {
 		bob := online(t, c, "bob")
 		require.Greater(t, echoes(t, bob, 50, 1), 3900*time.Millisecond)
@@ -168,10 +186,12 @@ func TestClientsWaitForTheirRate(t *testing.T) {
 
 		soon, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		defer cancel()
+
 		var err error
 		for err == nil {
 			_, err = GetDesk(bob, 1).Echo(soon, nil)
 		}
+
 		require.LessOrEqual(t, requireOver(t, err, "Rate").Wait, 100*time.Millisecond)
 	})
 }
@@ -187,12 +207,16 @@ func TestAClientThatOnlyListensTakesNoRate(t *testing.T) {
 
 func TestConnectNamesTheQuotaOfSessions(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{Quota: silo.Quota{Sessions: 1}})
 	f.bare("alice", f.urls[0])
+
 	for patience := 100 * time.Millisecond; ; patience *= 2 {
 		ctx, cancel := context.WithTimeout(f.ctx, patience)
 		_, err := cluster.Connect(ctx, cluster.Config{Silos: f.urls[0], Token: token("alice")})
-		if cancel(); f.ctx.Err() != nil || strings.Contains(fmt.Sprint(err), "quota") { // or else no answer has come yet
+		cancel()
+
+		if f.ctx.Err() != nil || strings.Contains(fmt.Sprint(err), "quota") { // or else no answer has come yet
 			require.ErrorAs(t, err, new(*grains.OverQuota))
 			return
 		}
@@ -238,13 +262,16 @@ func TestAPrincipalLeavesRoomForTheCallsOfOthers(t *testing.T) {
 				bob, ada := online(t, c, "bob"), online(t, c, "ada")
 				var flood sync.WaitGroup
 				defer flood.Wait()
+
 				flood.Go(func() { echoes(t, bob, one.calls, one.size) })
 				time.Sleep(500 * time.Millisecond)
 				began := time.Now()
+
 				for _, by := range []grains.Caller{ada, c} {
 					_, err := GetDesk(by, -1).Echo(t.Context(), make([]byte, 1000))
 					assert.NoError(t, err)
 				}
+
 				assert.Less(t, time.Since(began), 2100*time.Millisecond)
 			})
 		})
@@ -268,10 +295,12 @@ func TestAPrincipalIsPacedOnlyWhileOthersCompete(t *testing.T) {
 				assert.Less(t, time.Since(began), 50*time.Millisecond)
 			}
 		})
+
 		time.Sleep(time.Second)
 		for range 3 {
 			echoes(t, bob, 1000, 1)
 		}
+
 		assert.Less(t, echoes(t, bob, 1000, 1), 400*time.Millisecond, "its calls only wait, so it has got more places")
 		over.Store(true)
 		rival.Wait()
@@ -281,7 +310,8 @@ func TestAPrincipalIsPacedOnlyWhileOthersCompete(t *testing.T) {
 
 func TestSessionsOfAPrincipalAreBounded(t *testing.T) {
 	simulate(t, graintest.Config{Quota: silo.Quota{Sessions: 2}}, 0, func(t *testing.T, c *graintest.Cluster) {
-		first, _ := must(hasty(t, c, "bob")), must(hasty(t, c, "bob"))
+		first := must(hasty(t, c, "bob"))
+		_ = must(hasty(t, c, "bob"))
 		_, err := hasty(t, c, "bob")
 		wait := requireOver(t, err, "Sessions").Wait
 		refused, _ := errors.AsType[*session.Refused](err)
@@ -304,7 +334,9 @@ func TestReadersOfAPrincipalAreBounded(t *testing.T) {
 			_, err := s.ask(session.ServiceObservers, protocol.Request{Op: op, Observer: 1, Key: key})
 			return err
 		}
-		first, second := must(hasty(t, c, "bob")), must(hasty(t, c, "bob"))
+
+		first := must(hasty(t, c, "bob"))
+		second := must(hasty(t, c, "bob"))
 		require.NoError(t, observer(first, protocol.Observe, "a"))
 		requireOver(t, observer(second, protocol.Observe, "b"), "Readers")
 		require.NoError(t, observer(must(hasty(t, c, "ada")), protocol.Observe, "c"))
@@ -323,10 +355,12 @@ func TestAPrincipalLeavesRoomForTheStreamsOfOthers(t *testing.T) {
 					_, err, _ := next()
 					return err
 				}
+
 				bob := online(t, c, "bob")
 				for i := range one.most {
 					require.NoError(t, open(bob, i%one.desks))
 				}
+
 				require.ErrorIs(t, open(bob, 0), grains.ErrOverloaded)
 				require.NoError(t, open(online(t, c, "ada"), 0))
 				require.NoError(t, open(c.Silo(0), 0))
@@ -337,17 +371,20 @@ func TestAPrincipalLeavesRoomForTheStreamsOfOthers(t *testing.T) {
 
 func TestAFullHandlerAdmitsThoseWithFewSessions(t *testing.T) {
 	t.Parallel()
+
 	f := start(t, 1, silo.Config{})
 	url := f.serve(f.silos[0].Edges(byToken, silo.EdgeConfig{MaxSessions: 4}))
 	for range 8 {
 		silent := must(session.Dial(f.ctx, url))
 		defer silent.Close()
 	}
+
 	ended := make(chan error, 4) // one for each session
 	for range 4 {
 		life := f.bare("bob", url).Context()
 		context.AfterFunc(life, func() { ended <- context.Cause(life) })
 	}
+
 	greet := func(principal string) error {
 		c := must(session.Dial(f.ctx, url))
 		defer c.Close()

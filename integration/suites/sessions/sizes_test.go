@@ -28,19 +28,23 @@ import (
 
 func TestKeysOfClientsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	var longest atomic.Int64
 	network := silo.NewNetwork()
 	f := startOn(t, network, 2, silo.Config{MaxKey: 5000, Authorize: func(_ context.Context, c grains.Call) error {
 		longest.Store(max(longest.Load(), int64(len(c.Grain.Key()))))
 		return nil
 	}})
+
 	listening, err := cluster.Connect(f.ctx, cluster.Config{Silos: "silo-0:7000", Network: network.Messages, Grains: shared(), Logger: quiet})
 	require.NoError(t, err)
 	defer listening.Close()
+
 	balance := func(c grains.Caller, size int) error {
 		_, err := bank.GetAccount(c, bank.AccountID(strings.Repeat("k", size))).Balance(f.ctx)
 		return err
 	}
+
 	for name, c := range map[string]grains.Caller{"a session": f.connect("ann", f.urls[0]), "a client with a port": listening} {
 		require.NoError(t, balance(c, 5000), name)
 		err := balance(c, 5001)
@@ -48,6 +52,7 @@ func TestKeysOfClientsAreBounded(t *testing.T) {
 		require.ErrorIs(t, err, grains.ErrNotExecuted, name)
 		require.ErrorContains(t, err, "MaxKey", name)
 	}
+
 	require.EqualValues(t, 5000, longest.Load(), "the hook has seen a key that is too long")
 	for _, s := range f.silos {
 		require.NoError(t, balance(s, 50_000), "silos reach what is stored under any key")
@@ -66,9 +71,11 @@ func alone(t *testing.T, config silo.Config, test func(*testing.T, *silo.Silo)) 
 		if config.Grains == nil {
 			config.Grains = Grains(func(context.Context, string) {})
 		}
+
 		s, err := silo.Start(t.Context(), config)
 		require.NoError(t, err)
 		defer func() { assert.NoError(t, s.Stop(t.Context())) }()
+
 		test(t, s)
 	})
 }
@@ -89,7 +96,8 @@ func (m muffled) Read(ctx context.Context) ([]byte, error) {
 
 // piped returns a session that has not started. It reads when open is closed.
 func piped(t *testing.T, s *silo.Silo) (_ *session.Session, open chan struct{}) {
-	conn, open := s.EdgePipe("ann"), make(chan struct{})
+	conn := s.EdgePipe("ann")
+	open = make(chan struct{})
 	_, err := session.Greet(t.Context(), conn, session.Hello{})
 	require.NoError(t, err)
 	return session.New(muffled{conn, open}, session.Config{}), open
@@ -97,13 +105,16 @@ func piped(t *testing.T, s *silo.Silo) (_ *session.Session, open chan struct{}) 
 
 func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
 	handIn := func(changes, key int) device.Message {
-		h, id := &commit.HandIn{Device: 1}, wire.NewID("sessions.numbers", strings.Repeat("k", key))
+		h := &commit.HandIn{Device: 1}
+		id := wire.NewID("sessions.numbers", strings.Repeat("k", key))
 		for n := range changes {
 			opening := commit.Opening{Name: crdt.FirstOpening + crdt.Actor(n), Device: 1, Born: 1}
 			h.Changes = append(h.Changes, commit.Change{Opening: opening, Variable: id, Number: 1})
 		}
+
 		return device.Message{HandIn: h}
 	}
+
 	fetch := func(wants, kind int) device.Message {
 		f := &device.Fetch{Number: 1}
 		for n := range wants {
@@ -111,6 +122,7 @@ func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
 		}
 		return device.Message{Fetch: f}
 	}
+
 	alone(t, silo.Config{}, func(t *testing.T, s *silo.Silo) {
 		for name, c := range map[string]struct {
 			message device.Message
@@ -128,10 +140,15 @@ func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
 		} {
 			one, open := piped(t, s)
 			answered := make(chan struct{}, 1)
-			one.HandleNotify(session.ServiceSync, func([]byte) error { answered <- struct{}{}; return nil })
+			one.HandleNotify(session.ServiceSync, func([]byte) error {
+				answered <- struct{}{}
+				return nil
+			})
+
 			one.Start()
 			close(open)
 			require.NoError(t, one.Notify(t.Context(), session.ServiceSync, session.Changes, c.message.Append(nil)))
+
 			select {
 			case <-answered:
 				assert.Empty(t, c.ends, name)
@@ -139,6 +156,7 @@ func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
 				assert.NotEmpty(t, c.ends, name)
 				assert.ErrorContains(t, context.Cause(one.Context()), c.ends, name)
 			}
+
 			one.Close(nil)
 		}
 	})
@@ -149,6 +167,7 @@ func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
 func askUnread(t *testing.T, s *silo.Silo, service session.Service, r protocol.Request, times int, made *atomic.Int64) int {
 	one, open := piped(t, s)
 	defer one.Close(nil)
+
 	var all sync.WaitGroup
 	for range times {
 		all.Go(func() {
@@ -161,6 +180,7 @@ func askUnread(t *testing.T, s *silo.Silo, service session.Service, r protocol.R
 			}
 		})
 	}
+
 	synctest.Wait() // They leave together.
 	before := made.Load()
 	one.Start()
@@ -168,6 +188,7 @@ func askUnread(t *testing.T, s *silo.Silo, service session.Service, r protocol.R
 	unread := made.Load() - before
 	close(open)
 	all.Wait()
+
 	return int(unread)
 }
 
@@ -178,8 +199,12 @@ func TestReadsThatAreNotTakenAreNotMade(t *testing.T) {
 	var made atomic.Int64
 	counting := wire.Codec[string]{
 		Append: func(b []byte, s string) []byte { return append(b, s...) },
-		Decode: func(b []byte) (string, error) { made.Add(1); return string(b), nil }, // The guest's silo decodes each state once.
+		Decode: func(b []byte) (string, error) {
+			made.Add(1)
+			return string(b), nil
+		}, // The guest's silo decodes each state once.
 	}
+
 	texts := variable.Set[string]("sessions.texts")
 	alone(t, silo.Config{Grains: []grains.Kind{variable.SetKind(texts, counting)}}, func(t *testing.T, s *silo.Silo) {
 		require.NoError(t, texts.On(s).Add(t.Context(), strings.Repeat("x", largeAnswer)))
@@ -200,6 +225,7 @@ func TestCallsWhoseLargeResultsAreNotTakenDoNotRun(t *testing.T) {
 			return strings.Repeat("x", largeAnswer), nil
 		},
 	}
+
 	kind := wire.NewKind("sessions.Poster", wire.KindOptions{}, func(*wire.Grain) *poster { return new(poster) }, draw)
 	alone(t, silo.Config{Grains: []grains.Kind{kind}}, func(t *testing.T, s *silo.Silo) {
 		call := protocol.Request{To: wire.NewID("sessions.Poster", "a"), Method: draw.Info()}

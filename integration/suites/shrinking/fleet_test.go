@@ -52,7 +52,12 @@ func startFleet(t *testing.T, count int, zones string, config silo.Config) *flee
 	t.Cleanup(func() { f.kill(f.running()...) })
 	f.start(span(0, count)...)
 
-	operator, err := cluster.Operate(t.Context(), cluster.Config{Silos: config.Join, Listen: "operator:1", Network: f.network.Messages, Logger: config.Logger}, "")
+	operator, err := cluster.Operate(t.Context(), cluster.Config{
+		Silos:   config.Join,
+		Listen:  "operator:1",
+		Network: f.network.Messages,
+		Logger:  config.Logger,
+	}, "")
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, operator.Close()) })
 	f.operator = operator

@@ -102,9 +102,11 @@ func TestTheSmallerClusterBecomesWhole(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := startFleet(t, test.silos, test.zones, test.config)
 				f.writeAtAll("before")
+
 				for _, step := range test.steps {
 					f.stop(step...)
 				}
+
 				f.pass(6 * time.Minute)
 
 				f.requireVoters(test.voters)
@@ -180,6 +182,7 @@ func TestVotesThatAreStillNeededStay(t *testing.T) {
 			require.Equal(t, "vvvvv", f.voters())
 		})
 	})
+
 	t.Run("the third voter", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := startFleet(t, 3, "", silo.Config{})

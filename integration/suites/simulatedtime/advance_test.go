@@ -50,6 +50,7 @@ func inspect(t *testing.T, c *graintest.Cluster) *cluster.Report {
 func happened(t *testing.T, want, got []Entry) {
 	t.Helper()
 	require.Len(t, got, len(want))
+
 	for i, e := range got {
 		require.Equal(t, want[i].What, e.What, "entry %d", i)
 		require.WithinRange(t, e.At, want[i].At, want[i].At.Add(soon), "entry %d", i)
@@ -66,7 +67,8 @@ func ticks(from time.Time, period time.Duration, n int) (all []Entry) {
 
 func TestTrialOfThirtyDays(t *testing.T) {
 	simulate(t, three, func(t *testing.T, c *graintest.Cluster) {
-		first, start := inspect(t, c), time.Now()
+		first := inspect(t, c)
+		start := time.Now()
 		run := Trial.At(c, "ada")
 		require.NoError(t, run.Start(t.Context(), Customer{"ada"}))
 		require.NoError(t, SetDiaryRemind(t.Context(), GetDiary(c, "daily"), grains.Each(Day)))
@@ -93,14 +95,17 @@ func TestSagaTimesOutAndIsForgotten(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, config, func(t *testing.T, c *graintest.Cluster) {
-				start, run := time.Now(), Request.At(c, "ada")
+				start := time.Now()
+				run := Request.At(c, "ada")
 				require.NoError(t, run.Start(t.Context(), Customer{"ada"}))
 				c.Advance(3*Day - time.Minute)
 				require.Len(t, entries(t, c, "ada"), 1)
+
 				c.Advance(time.Hour)
 				_, err := run.Wait(t.Context())
 				require.ErrorIs(t, err, txn.ErrTimeout)
 				require.WithinDuration(t, start.Add(3*Day), entries(t, c, "ada")[1].At, time.Second)
+
 				c.Advance(Day)
 				_, err = run.Status(t.Context())
 				require.ErrorIs(t, err, txn.ErrNoRun)
@@ -117,6 +122,7 @@ func TestCronTicksAndItsEventsArrive(t *testing.T) {
 		for month := time.January; month <= time.March; month++ { // synctest begins in 2000
 			want = append(want, Entry{"tick", time.Date(2000, month, 1, 6, 0, 0, 0, time.UTC)})
 		}
+
 		happened(t, want, entries(t, c, "rent"))
 		heard, err := GetReader(c, "rent").Heard(t.Context())
 		require.NoError(t, err)
@@ -127,18 +133,22 @@ func TestCronTicksAndItsEventsArrive(t *testing.T) {
 // A durable call is tried at the times at which silos try it that never skip anything.
 func TestAdvanceIsLikeSleep(t *testing.T) {
 	t.Parallel()
+
 	tries := func(pass func(*graintest.Cluster, time.Duration)) (after []time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			c := graintest.Start(t, 3, Grains())
 			start := time.Now()
 			require.NoError(t, GetDiary(c, "post").Deliver(t.Context(), start.Add(40*time.Second)))
 			pass(c, 80*time.Second)
+
 			for _, e := range entries(t, c, "post") {
 				after = append(after, e.At.Sub(start).Round(time.Second))
 			}
 		})
+
 		return after
 	}
+
 	slept := tries(func(_ *graintest.Cluster, d time.Duration) { time.Sleep(d) })
 	require.Greater(t, len(slept), 4)
 	require.Equal(t, slept, tries((*graintest.Cluster).Advance))
@@ -175,9 +185,11 @@ func TestWatchesFollowThroughDays(t *testing.T) {
 	simulate(t, three, func(t *testing.T, c *graintest.Cluster) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		written := dataflow.On(c, Written)
 		_, err := written.Len(ctx)
 		require.NoError(t, err)
+
 		changes := make(chan Entry, 10)
 		go func() {
 			for change, err := range dataflow.On(c, Uses).Watch(ctx) {
@@ -186,12 +198,14 @@ func TestWatchesFollowThroughDays(t *testing.T) {
 				}
 			}
 		}()
+
 		<-changes // the whole view
 		start := time.Now()
 		require.NoError(t, SetDiaryRemind(ctx, GetDiary(c, "a"), grains.In(2*Day)))
 		require.NoError(t, SetDiaryRemind(ctx, GetDiary(c, "b"), grains.In(9*Day)))
 		c.Advance(10 * Day)
 		require.Len(t, changes, 2)
+
 		happened(t, []Entry{{"[{tick 1}] [] false", start.Add(2 * Day)}, {"[{tick 2}] [{tick 1}] false", start.Add(9 * Day)}}, []Entry{<-changes, <-changes})
 		n, err := written.Len(ctx)
 		require.NoError(t, err)
@@ -207,13 +221,16 @@ func TestOthersUseTheClusterMeanwhile(t *testing.T) {
 				time.Sleep(7 * time.Hour)
 				_, read := GetDiary(c, "ada").Entries(t.Context())
 				time.Sleep(time.Hour)
+
 				if read == nil && Tags.At(c.Silo(i), "ada").Add(t.Context(), fmt.Sprint(i)) == nil {
 					rounds.Add(1)
 				}
 			}
 		}()
+
 		c.Advance(Day + time.Minute)
 		require.EqualValues(t, 3, rounds.Load())
+
 		for i := range 3 {
 			n, err := Tags.At(c.Silo(i), "ada").Len(t.Context())
 			require.NoError(t, err)
@@ -227,6 +244,7 @@ func TestDeviceStaysOfflineForDays(t *testing.T) {
 		phone := c.Device("ada")
 		c.Advance(6 * time.Hour)
 		require.True(t, phone.Status().Online())
+
 		phone.Disconnect()
 		require.NoError(t, Tags.At(phone, "ada").Add(t.Context(), "offline"))
 		c.Advance(2 * Day)
@@ -245,6 +263,7 @@ func remindAll(t *testing.T, c *graintest.Cluster) (check func(days int)) {
 	for i := range 12 {
 		require.NoError(t, SetDiaryRemind(t.Context(), GetDiary(c, fmt.Sprint(i)), grains.Each(Day)))
 	}
+
 	return func(days int) {
 		for i := range 12 {
 			happened(t, ticks(start, Day, days), entries(t, c, fmt.Sprint(i)))
@@ -258,6 +277,7 @@ func active(c *graintest.Cluster) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -276,9 +296,11 @@ func TestTimePassesWithoutASilo(t *testing.T) {
 				fault.begin(c)
 				c.Advance(Day)
 				require.Equal(t, 2, active(c))
+
 				fault.end(c)
 				c.Advance(Day)
 				require.Equal(t, 3, active(c))
+
 				check(3)
 			})
 		})
@@ -291,12 +313,14 @@ func TestSiloThatIsAwayTooLongIsRemovedForGood(t *testing.T) {
 		c.Kill(0)
 		c.Advance(2*Day + time.Minute)
 		check(2)
+
 		var members []string
 		for _, s := range inspect(t, c).Silos {
 			if s.Log != cluster.LogNone {
 				members = append(members, s.Addr)
 			}
 		}
+
 		require.Equal(t, []string{"silo-1:7010", "silo-2:7020"}, members)
 	})
 }

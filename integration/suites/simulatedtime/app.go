@@ -53,8 +53,14 @@ type diary struct {
 func (d *diary) Note(ctx context.Context, what string) error {
 	return txn.Atomic(ctx, d, func(ctx context.Context) error {
 		return errors.Join(
-			d.entries.Update(ctx, func(all *[]Entry) error { *all = append(*all, Entry{what, time.Now()}); return nil }),
-			d.length.Update(ctx, func(n *int64) error { *n++; return nil }),
+			d.entries.Update(ctx, func(all *[]Entry) error {
+				*all = append(*all, Entry{what, time.Now()})
+				return nil
+			}),
+			d.length.Update(ctx, func(n *int64) error {
+				*n++
+				return nil
+			}),
 			Tags.At(d, d.Key()).Add(ctx, what),
 			News.At(d, d.Key()).Publish(ctx, what))
 	})
@@ -75,7 +81,11 @@ func (d *diary) Deliver(ctx context.Context, from time.Time) error {
 
 func (d *diary) Stay(_ context.Context, length time.Duration) error {
 	grains.KeepAlive(d, length)
-	_, err := grains.Every(d, time.Hour, func(context.Context) error { d.ticks++; return nil })
+	_, err := grains.Every(d, time.Hour, func(context.Context) error {
+		d.ticks++
+		return nil
+	})
+
 	return err
 }
 

@@ -27,6 +27,7 @@ func requireTexts(t *testing.T, m Memo, want string) {
 
 func requireNoMemo(t *testing.T, c *graintest.Cluster) {
 	t.Helper()
+
 	data, err := c.Operator().Data(t.Context())
 	require.NoError(t, err)
 	page, err := data.Keys(t.Context(), cluster.KeyQuery{Kind: "Memo"})
@@ -39,16 +40,20 @@ func TestAStateExpiresAfterItsLastWrite(t *testing.T) {
 	for name, config := range map[string]graintest.Config{"one ledger": three, "ledgers and a provider": {Silos: 3, Ledgers: 2, States: &state.Memory{}}} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, config, func(t *testing.T, c *graintest.Cluster) {
-				ctx, undone := t.Context(), errors.New("undone")
+				ctx := t.Context()
+				undone := errors.New("undone")
+
 				each := func(f func(Memo)) {
 					for i := range 9 {
 						f(GetMemo(c, fmt.Sprint(i)))
 					}
 				}
+
 				after := func(d time.Duration, want string) {
 					c.Advance(d)
 					each(func(m Memo) { requireTexts(t, m, want) })
 				}
+
 				each(func(m Memo) { require.NoError(t, errors.Join(m.Update(ctx, "a"), m.Save(ctx, "b"))) })
 				after(50*time.Minute, "a/b")
 				each(func(m Memo) { require.NoError(t, errors.Join(m.Update(ctx, "c"), m.Leave(ctx, "d"))) })
@@ -71,20 +76,24 @@ func TestAStateExpiresAfterItsLastWrite(t *testing.T) {
 
 func TestOnlyItsGrainChangesAnExpiry(t *testing.T) {
 	simulate(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
-		ctx, m := t.Context(), GetMemo(c, "a")
+		ctx := t.Context()
+		m := GetMemo(c, "a")
 		require.NoError(t, errors.Join(m.Update(ctx, "a"), m.Save(ctx, "b")))
 		set, err := grains.Reminders(ctx, m)
 		require.NoError(t, err)
 		require.Len(t, set, 2)
+
 		for _, r := range set {
 			tick := new(wire.GrainKind).Method(r.Method).(*wire.Method[wire.Tick, struct{}])
 			_, err = wire.Call(ctx, wire.NewRef(c, "diary.Memo", "a"), tick, wire.Tick{})
 			require.ErrorIs(t, err, grains.ErrDenied)
+
 			_, err = wire.Call(ctx, wire.NewRef(c.Silo(0), "diary.Memo", "a"), tick, wire.Tick{})
 			require.ErrorContains(t, err, "does not expire yet", "the tick of an earlier value")
 			require.ErrorIs(t, grains.ClearReminder(ctx, m, r), grains.ErrDenied)
 			require.NoError(t, grains.ClearReminder(ctx, m, grains.Reminder{Method: 1, ID: r.ID}))
 		}
+
 		requireTexts(t, m, "a/b")
 		left, err := grains.Reminders(ctx, m)
 		require.NoError(t, err)
@@ -94,6 +103,7 @@ func TestOnlyItsGrainChangesAnExpiry(t *testing.T) {
 		left, err = grains.Reminders(ctx, m)
 		require.NoError(t, err)
 		require.Empty(t, left)
+
 		requireNoMemo(t, c)
 	})
 }
@@ -114,11 +124,14 @@ func (p *unclearing) Save(ctx context.Context, by state.Owner, f state.Field, r 
 func TestAnExpiryThatFailsIsRepeatedAndTakesNoNewValue(t *testing.T) {
 	p := &unclearing{}
 	simulate(t, graintest.Config{States: p}, func(t *testing.T, c *graintest.Cluster) {
-		ctx, old, renewed := t.Context(), GetMemo(c, "old"), GetMemo(c, "renewed")
+		ctx := t.Context()
+		old := GetMemo(c, "old")
+		renewed := GetMemo(c, "renewed")
 		require.NoError(t, errors.Join(old.Save(ctx, "a"), renewed.Save(ctx, "a")))
 		p.fails.Store(true)
 		c.Advance(24*time.Hour + time.Minute)
 		require.NoError(t, renewed.Save(ctx, "b"))
+
 		p.fails.Store(false)
 		c.Advance(time.Hour)
 		requireTexts(t, old, "/")
@@ -128,11 +141,13 @@ func TestAnExpiryThatFailsIsRepeatedAndTakesNoNewValue(t *testing.T) {
 
 func TestAValueIsKeptUntilItsNextWrite(t *testing.T) {
 	simulate(t, graintest.Config{States: &state.Memory{}}, func(t *testing.T, c *graintest.Cluster) {
-		ctx, m := t.Context(), GetMemo(c.Silo(0), "a")
+		ctx := t.Context()
+		m := GetMemo(c.Silo(0), "a")
 		require.NoError(t, m.Save(ctx, "a"))
 		set, err := grains.Reminders(ctx, m)
 		require.NoError(t, err)
 		require.NoError(t, grains.ClearReminder(ctx, m, set[0]))
+
 		c.Advance(2 * Day)
 		requireTexts(t, m, "/a")
 		require.NoError(t, m.Save(ctx, "b"))

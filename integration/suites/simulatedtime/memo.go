@@ -33,7 +33,10 @@ type memo struct {
 
 func (m *memo) Update(ctx context.Context, text string) error {
 	return txn.Atomic(ctx, m, func(ctx context.Context) error {
-		return m.updated.Update(ctx, func(s *string) error { *s = text; return nil })
+		return m.updated.Update(ctx, func(s *string) error {
+			*s = text
+			return nil
+		})
 	})
 }
 
@@ -43,7 +46,8 @@ func (m *memo) Save(ctx context.Context, text string) error {
 }
 
 func (m *memo) Leave(_ context.Context, text string) error {
-	m.saved.Value, m.unsaved = text, true
+	m.saved.Value = text
+	m.unsaved = true
 	grains.Deactivate(m)
 	return nil
 }

@@ -26,10 +26,12 @@ func TestWhatFollowsNowArrives(t *testing.T) {
 			d.publish(inbox.Tips, d.Key(n), "before")
 			require.NoError(t, inbox.GetInbox(d, d.Key(n)).Follow(t.Context(), uint64(stream.Now), "after"))
 		}
+
 		time.Sleep(time.Second)
 		for _, n := range numbers(30) {
 			require.Equal(t, []string{"after"}, d.got(d.Key(n)))
 		}
+
 		for _, c := range []grains.Caller{d, d.Silo(1)} {
 			topic := inbox.Tips.At(c, d.Key("0"))
 			last, err := topic.Last(t.Context())
@@ -38,6 +40,7 @@ func TestWhatFollowsNowArrives(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.Equal(t, last, ended.At, "a loop from Now that fails says where to go on")
 			require.NoError(t, topic.Publish(t.Context(), "next"))
+
 			e, err := first(t, topic, last)
 			require.NoError(t, err)
 			require.Equal(t, "next", e.Value)
@@ -63,10 +66,12 @@ func (c *cutOff) Append(ctx context.Context, stream string, e wire.Event) (uint6
 			return 0, err
 		}
 	}
+
 	if time.Now().UnixNano() < c.until.Load() {
 		<-ctx.Done()
 		return 0, fmt.Errorf("the cable is cut: %w: %w", ctx.Err(), wire.ErrUnknown)
 	}
+
 	return c.EventLog.Append(ctx, stream, e)
 }
 
@@ -85,6 +90,7 @@ func TestAnEventIsStoredOnceAfterAnOutage(t *testing.T) {
 		err := inbox.News.On(d).Publish(t.Context(), "lost")
 		require.ErrorContains(t, err, "the cable is cut", "a client learns the cause")
 		require.ErrorIs(t, err, grains.ErrUnknown)
+
 		d.Advance(time.Minute)
 		require.Contains(t, d.warnings(), "events cannot be published")
 		d.Advance(2 * outage)
@@ -93,6 +99,7 @@ func TestAnEventIsStoredOnceAfterAnOutage(t *testing.T) {
 		events.armed.Store(true)
 		patient, cancel := context.WithTimeout(t.Context(), 2*outage)
 		defer cancel()
+
 		require.NoError(t, topic.Publish(patient, "19"))
 		time.Sleep(time.Second)
 		require.Equal(t, []string{"17", "18", "19"}, d.got(d.Key("ghent")))
@@ -116,9 +123,11 @@ func (a *ailing) Append(ctx context.Context, stream string, e wire.Event) (uint6
 		<-ctx.Done()
 		return 0, fmt.Errorf("%w: %w", ctx.Err(), errAiling)
 	}
+
 	if a.full.Load() || a.away.Load() {
 		return 0, errAiling
 	}
+
 	return a.EventLog.Append(ctx, stream, e)
 }
 
@@ -142,11 +151,13 @@ func TestTheTroubleOfPublishingEndsWithTheOutage(t *testing.T) {
 				require.Error(t, inbox.News.On(d.Silo(0)).Publish(ctx, "lost"))
 				cancel()
 			}
+
 			time.Sleep(20 * time.Second)
 			require.Contains(t, d.warnings(), trouble)
 			fault.Store(false)
 			time.Sleep(5 * time.Second)
 		}
+
 		failDuring(&events.away)
 		require.NotContains(t, d.warnings(), trouble)
 		failDuring(&events.full)
@@ -167,13 +178,16 @@ func TestTheTroubleOfPublishingEndsWhenAnotherSiloPublishes(t *testing.T) {
 				require.Error(t, inbox.News.On(d.Silo(0)).Publish(ctx, "lost"))
 				cancel()
 			}
+
 			fault.Store(false)
 			time.Sleep(5 * time.Second)
 			require.NoError(t, inbox.News.On(d.Silo(1)).Publish(t.Context(), "stored"))
 			time.Sleep(20 * time.Second)
 			require.Contains(t, d.warnings(), trouble, "the next publish of this silo may time out too")
+
 			time.Sleep(20 * time.Second)
 		}
+
 		failDuring(&events.silent)
 		require.NotContains(t, d.warnings(), trouble)
 		failDuring(&events.full)
@@ -184,16 +198,24 @@ func TestTheTroubleOfPublishingEndsWhenAnotherSiloPublishes(t *testing.T) {
 func TestReadersAreToldOfEventsThatHaveExpired(t *testing.T) {
 	events := stream.NewMemoryWith(stream.Retention{MaxAge: 10 * time.Second})
 	atDesk(t, graintest.Config{Silos: 2, Streams: events}, wait, func(t *testing.T, d *desk) {
-		ctx, key := t.Context(), d.Key("ghent")
+		ctx := t.Context()
+		key := d.Key("ghent")
 		told := make(chan string, 1)
-		d.Expired = func(key string) error { told <- key; return nil }
-		publish := func(text string) {
-			require.NoError(t, errors.Join(inbox.News.On(d).Publish(ctx, text), inbox.Tips.At(d, key).Publish(ctx, text), inbox.Notes.At(d, key).Publish(ctx, text)))
+		d.Expired = func(key string) error {
+			told <- key
+			return nil
 		}
+
+		publish := func(text string) {
+			require.NoError(t, errors.Join(inbox.News.On(d).Publish(ctx, text),
+				inbox.Tips.At(d, key).Publish(ctx, text), inbox.Notes.At(d, key).Publish(ctx, text)))
+		}
+
 		publish("read")
 		publish("missed")
 		time.Sleep(15 * time.Second)
 		publish("kept")
+
 		for _, c := range []grains.Caller{d, d.Silo(0)} {
 			e, err := first(t, inbox.News.On(c), 1)
 			require.NoError(t, err, "a loop that begins again at its last position must get on")
@@ -201,6 +223,7 @@ func TestReadersAreToldOfEventsThatHaveExpired(t *testing.T) {
 			_, err = first(t, inbox.Tips.At(c, key).OnExpired(func(context.Context, stream.Position) error { return errBad }), 1)
 			require.ErrorIs(t, err, errBad)
 		}
+
 		require.NoError(t, inbox.GetInbox(d, key).Follow(ctx, 1, ""))
 		require.Equal(t, key, <-told)
 
@@ -209,6 +232,7 @@ func TestReadersAreToldOfEventsThatHaveExpired(t *testing.T) {
 			require.NoError(t, d.Stop(ctx, i))
 			d.Restart(i)
 		}
+
 		time.Sleep(10 * time.Second)
 		require.NotContains(t, d.warnings(), "expired")
 
@@ -216,6 +240,7 @@ func TestReadersAreToldOfEventsThatHaveExpired(t *testing.T) {
 		d.publish(inbox.Notes, key, numbers(1100)...)
 		time.Sleep(25 * time.Second)
 		require.Contains(t, d.warnings(), "events have expired before they were delivered")
+
 		d.publish(inbox.Notes, key, "later")
 		time.Sleep(time.Second)
 		require.Contains(t, d.got(key), "later")
@@ -226,19 +251,24 @@ func TestALoopThatIsOvertakenIsTold(t *testing.T) {
 	events := stream.NewMemoryWith(stream.Retention{MaxBytes: 2 << 20})
 	atDesk(t, graintest.Config{Silos: 1, Streams: events}, nil, func(t *testing.T, d *desk) {
 		for _, c := range []grains.Caller{d, d.Silo(0)} {
-			topic, large := inbox.Tips.At(c, "ghent"), strings.Repeat("x", 100<<10)
+			topic := inbox.Tips.At(c, "ghent")
+			large := strings.Repeat("x", 100<<10)
 			last, err := topic.Last(t.Context())
 			require.NoError(t, err)
 			require.NoError(t, topic.Publish(t.Context(), large))
+
 			read := 0
 			for _, err = range topic.Events(t.Context(), last) {
-				if read++; read == 1 {
+				read++
+				if read == 1 {
 					for range 50 {
 						require.NoError(t, topic.Publish(t.Context(), large))
 					}
 				}
+
 				require.Less(t, read, 12, "more than a mebibyte was read ahead")
 			}
+
 			require.ErrorIs(t, err, stream.ErrExpired)
 		}
 	})

@@ -45,17 +45,21 @@ func atDesk(t *testing.T, c graintest.Config, do func(ctx context.Context, key, 
 	synctest.Test(t, func(t *testing.T) {
 		d := &desk{t: t, tries: map[string]int{}, taken: map[string][]string{}}
 		d.Name = strings.ReplaceAll(t.Name(), "/", " ")
+
 		d.Receive = func(ctx context.Context, key, text string) error {
 			d.mu.Lock()
 			d.tries[key]++
 			d.mu.Unlock()
+
 			if do != nil {
 				if err := do(ctx, key, text); err != nil {
 					return err
 				}
 			}
+
 			d.mu.Lock()
 			defer d.mu.Unlock()
+
 			d.taken[key] = append(d.taken[key], text)
 			return nil
 		}
@@ -128,10 +132,12 @@ func TestASlowMethodRunsOnceAndHoldsUpNoOtherKey(t *testing.T) {
 		for _, n := range numbers(8) {
 			d.publish(inbox.Notes, d.Key("slow"+n), "2h", "next")
 		}
+
 		other := d.neighbour(d.Key("slow0"))
 		d.publish(inbox.Notes, other, numbers(1100)...)
 		time.Sleep(5 * time.Second)
 		require.Equal(t, numbers(1100), d.got(other))
+
 		d.Advance(2 * time.Hour)
 		for _, n := range numbers(8) {
 			require.Equal(t, []string{"2h", "next"}, d.got(d.Key("slow"+n)))
@@ -145,11 +151,13 @@ func TestEachTryThatTimesOutIsCounted(t *testing.T) {
 		for _, n := range numbers(8) {
 			d.publish(inbox.Jobs, d.Key(n), "3m", "100s")
 		}
+
 		d.Advance(8 * time.Minute)
 		for _, n := range numbers(8) {
 			require.Equal(t, []string{"100s"}, d.got(d.Key(n)))
 			require.Equal(t, 3+1, d.tried(d.Key(n)))
 		}
+
 		require.Len(t, d.letters(), 8)
 	})
 }
@@ -163,22 +171,27 @@ func TestAKeyThatFailsHoldsUpOnlyItself(t *testing.T) {
 		}
 		return nil
 	}
+
 	atDesk(t, graintest.Config{Silos: 3}, fails, func(t *testing.T, d *desk) {
 		bad := d.Key("bad")
 		other := d.neighbour(bad)
 		d.publish(inbox.Notes, bad, "bad")
+
 		for _, n := range numbers(1500) {
 			d.publish(inbox.Notes, bad, n)
 			d.publish(inbox.Notes, other, n)
 		}
+
 		time.Sleep(10 * time.Second)
 		require.Equal(t, numbers(1500), d.got(other))
 		require.Empty(t, d.got(bad))
 		require.Contains(t, d.warnings(), "the method fails, and the events of those keys wait")
+
 		for i := range 3 {
 			require.NoError(t, d.Stop(t.Context(), i))
 			d.Restart(i)
 		}
+
 		d.Advance(8 * time.Minute)
 		require.Equal(t, numbers(1500), d.got(bad))
 		require.Equal(t, numbers(1500), d.got(other))
@@ -197,10 +210,12 @@ func TestAGrainThatCannotActivateHoldsUpOnlyItself(t *testing.T) {
 			}
 			return nil
 		}
+
 		d.publish(inbox.Notes, gone, "hello")
 		d.publish(inbox.Notes, d.neighbour(gone), numbers(1100)...)
 		time.Sleep(time.Second)
 		require.Len(t, d.got(d.neighbour(gone)), 1100)
+
 		d.Advance(8 * time.Minute)
 		all := d.letters()
 		require.Len(t, all, 1)
@@ -218,6 +233,7 @@ func TestADeadLetterIsRetried(t *testing.T) {
 		}
 		return nil
 	}
+
 	events := stream.NewMemoryWith(stream.Retention{MaxAge: time.Minute})
 	atDesk(t, graintest.Config{Silos: 2, Streams: events, IdleAfter: time.Hour}, do, func(t *testing.T, d *desk) {
 		worker, follower := d.Key("worker"), d.Key("follower")
@@ -228,6 +244,7 @@ func TestADeadLetterIsRetried(t *testing.T) {
 		all := d.letters()
 		require.Len(t, all, 2)
 		require.Equal(t, []string{"OnJob", "onTip"}, []string{all[0].Method, all[1].Method})
+
 		mended.Store(true)
 		require.NoError(t, d.Silo(0).RetryDeadLetters(t.Context(), all[0].ID, all[1].ID))
 		time.Sleep(5 * time.Second)
@@ -245,14 +262,18 @@ func TestASubscriptionCountsTriesAcrossActivations(t *testing.T) {
 		}
 		return nil
 	}
+
 	atDesk(t, graintest.Config{Silos: 2, IdleAfter: 10 * time.Second}, fails, func(t *testing.T, d *desk) {
-		key, activations := d.Key("follower"), 0
+		key := d.Key("follower")
+		activations := 0
 		d.publish(inbox.Tips, key, "bad", "good")
+
 		for ; len(d.got(key)) == 0; activations++ {
 			require.Less(t, activations, 16, "the event is never given up")
 			require.NoError(t, inbox.GetInbox(d, key).Follow(t.Context(), 0, ""))
 			d.Advance(time.Minute)
 		}
+
 		require.Greater(t, activations, 2)
 		require.Equal(t, 16+1, d.tried(key))
 		require.Equal(t, 16, d.letters()[0].Tries)
@@ -270,15 +291,18 @@ func TestATryOfASubscriptionEndsAfterADay(t *testing.T) {
 		if ended.Load() != nil {
 			return nil
 		}
+
 		<-ctx.Done()
 		ended.Store(new(context.Cause(ctx)))
 		return ctx.Err()
 	}
+
 	atDesk(t, graintest.Config{Silos: 1, IdleAfter: 48 * time.Hour}, hangs, func(t *testing.T, d *desk) {
 		key := d.Key("follower")
 		require.NoError(t, inbox.GetInbox(d, key).Follow(t.Context(), 0, "slow"))
 		d.Advance(24*time.Hour - time.Minute)
 		require.Nil(t, ended.Load())
+
 		d.Advance(2 * time.Minute)
 		require.Equal(t, []string{"slow"}, d.got(key))
 		require.Equal(t, 2, d.tried(key))
@@ -290,6 +314,7 @@ func TestOnlySilosBringEvents(t *testing.T) {
 	atDesk(t, graintest.Config{Silos: 2}, nil, func(t *testing.T, d *desk) {
 		device, err := d.Device("ann").Online(t.Context())
 		require.NoError(t, err)
+
 		for _, c := range []grains.Caller{d, device} {
 			for _, number := range []uint32{wire.DeliverNumber, wire.DeliverNumber + 15} { // of events, and of a subscription's retries
 				for _, n := range numbers(4) {
@@ -317,6 +342,7 @@ func TestWhatIsTooLargeIsRefusedOnEveryPath(t *testing.T) {
 					"grain":         func(key string, bytes int) error { return inbox.GetInbox(d, key).Send(ctx, bytes, false) },
 					"grain's block": func(key string, bytes int) error { return inbox.GetInbox(d, key).Send(ctx, bytes, true) },
 				}
+
 				for name, c := range map[string]grains.Caller{"client": d, "silo": d.Silo(1), "device": device} {
 					publish := func(ctx context.Context, key string, bytes int) error {
 						return inbox.Notes.At(c, key).Publish(ctx, strings.Repeat("x", bytes))
@@ -326,6 +352,7 @@ func TestWhatIsTooLargeIsRefusedOnEveryPath(t *testing.T) {
 						return txn.Atomic(ctx, c, func(ctx context.Context) error { return publish(ctx, key, bytes) })
 					}
 				}
+
 				for name, send := range paths {
 					for _, n := range numbers(3) {
 						key := d.Key(name + n)
@@ -352,13 +379,16 @@ func TestAnEventOverTheLimitThatIsStoredArrives(t *testing.T) {
 			require.NoError(t, err)
 			d.publish(inbox.Notes, d.Key(n), "small")
 		}
+
 		time.Sleep(time.Second)
 		for _, n := range numbers(8) {
 			require.True(t, slices.Equal([]string{large, "small"}, d.got(d.Key(n))))
 		}
+
 		topic := inbox.Notes.At(d, d.Key("0"))
 		e, err := first(t, topic, stream.Start)
 		require.ErrorIs(t, err, grains.ErrTooLarge)
+
 		e, err = first(t, topic, e.At)
 		require.NoError(t, err)
 		require.Equal(t, "small", e.Value)
@@ -369,8 +399,10 @@ func TestAnEventOverTheLimitThatIsStoredArrives(t *testing.T) {
 func first(t *testing.T, of stream.Topic[string], after stream.Position) (stream.Event[string], error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
+
 	for e, err := range of.Events(ctx, after) {
 		return e, err
 	}
+
 	return stream.Event[string]{}, fmt.Errorf("the loop over %s has ended without a word", of)
 }

@@ -28,6 +28,7 @@ func failsIfBad(ctx context.Context, key, text string) error {
 func (d *desk) stored(of stream.Family[string, string], key string) (all []string) {
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Second)
 	defer cancel()
+
 	for e, err := range of.At(d.Silo(0), key).Events(ctx, stream.Start) {
 		if err != nil {
 			require.ErrorIs(d.t, err, context.DeadlineExceeded)
@@ -35,6 +36,7 @@ func (d *desk) stored(of stream.Family[string, string], key string) (all []strin
 		}
 		all = append(all, e.Value)
 	}
+
 	return all
 }
 
@@ -49,9 +51,11 @@ func TestDeletedEventsReachNobody(t *testing.T) {
 					require.NoError(t, inbox.GetInbox(d, key).Follow(t.Context(), 0, ""))
 					d.publish(of, key, "bad", "bad", "waits")
 				}
+
 				d.publish(of, keys[0], numbers(1100)...)
 				d.Advance(9 * time.Minute)
 				require.Len(t, d.letters(), 4)
+
 				for i, key := range keys {
 					require.NoError(t, of.At(d.Silo(i), key).Delete(t.Context()))
 					tried := d.tried(key)
@@ -60,6 +64,7 @@ func TestDeletedEventsReachNobody(t *testing.T) {
 					require.Equal(t, []string{"new"}, d.got(key))
 					require.Equal(t, tried+1, d.tried(key))
 				}
+
 				require.Equal(t, []string{"bad", "bad", "waits"}, d.stored(of, other))
 				require.Len(t, d.letters(), 1)
 				require.Equal(t, other, d.letters()[0].Key)
@@ -93,21 +98,26 @@ func lateLetter(t *testing.T, remove func(ctx context.Context, d *desk, paused i
 					if try > 3 { // the next silo keeps no letter
 						return nil
 					}
+
 					if try == 3 {
 						pause()
 					}
+
 					return errBad
 				}
+
 				atDesk(t, graintest.Config{Silos: 3}, do, func(t *testing.T, d *desk) {
 					last := make(chan struct{})
 					pause = func() {
 						d.Pause(paused)
 						close(last)
 					}
+
 					d.publish(inbox.Jobs, d.Key(n), "bad")
 					<-last
 					patient, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 					defer cancel()
+
 					remove(patient, d, paused, d.Key(n))
 					d.Resume(paused)
 					time.Sleep(10 * time.Second)
@@ -172,7 +182,8 @@ func TestADeletionWaitsForTheEventsOfBlocks(t *testing.T) {
 			memory := stream.NewMemory()
 			log := &shutLog{EventLog: memory.(wire.EventLog), Deleter: memory.(stream.Deleter)}
 			atDesk(t, graintest.Config{Silos: 3, Ledgers: ledgers, Streams: log}, nil, func(t *testing.T, d *desk) {
-				ctx, key := t.Context(), d.Key("a")
+				ctx := t.Context()
+				key := d.Key("a")
 				notes := inbox.Notes.At(d.Silo(0), key)
 				require.ErrorIs(t, inbox.Notes.At(d, key).Delete(ctx), txn.ErrUnsupported, "a client")
 				require.ErrorIs(t, txn.Atomic(ctx, d.Silo(0), notes.Delete), txn.ErrUnsupported)
@@ -207,6 +218,7 @@ func TestADeletionWaitsForABackup(t *testing.T) {
 		go func() { done <- inbox.Notes.At(d.Silo(0), key).Delete(t.Context()) }()
 		time.Sleep(time.Second)
 		require.Equal(t, []string{"captured"}, d.stored(inbox.Notes, key))
+
 		log.backingUp.Store(false)
 		require.NoError(t, <-done)
 		require.Empty(t, d.stored(inbox.Notes, key))
@@ -223,13 +235,16 @@ func TestADeletionWaitsForAKindThatNoSiloHosts(t *testing.T) {
 		for _, n := range numbers(6) {
 			require.NoError(t, inbox.GetInbox(d, d.Key(n)).Send(t.Context(), 1, true))
 		}
+
 		d.Upgrade(0, inbox.Shared())
 		log.shut.Store(false)
+
 		for _, n := range numbers(6) {
 			soon, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			require.ErrorContains(t, inbox.Notes.At(d.Silo(0), d.Key(n)).Delete(soon), "Inbox still keeps 1")
 			cancel()
 		}
+
 		d.Upgrade(0, inbox.Grains())
 		for _, n := range numbers(6) {
 			require.NoError(t, inbox.Notes.At(d.Silo(0), d.Key(n)).Delete(t.Context()))

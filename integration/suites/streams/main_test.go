@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(m.Run())
 	}
+
 	if err := roles[os.Args[1]](os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -34,10 +35,17 @@ func TestMain(m *testing.M) {
 }
 
 func serveSilo(args []string) error {
-	s, err := silo.Start(context.Background(), silo.Config{Grains: market.Grains(), Listen: args[1], DataDir: args[2], Join: args[3], Streams: natsserver.New(natsserver.Config{Listen: args[4]})})
+	s, err := silo.Start(context.Background(), silo.Config{
+		Grains:  market.Grains(),
+		Listen:  args[1],
+		DataDir: args[2],
+		Join:    args[3],
+		Streams: natsserver.New(natsserver.Config{Listen: args[4]}),
+	})
 	if err != nil {
 		return err
 	}
+
 	fmt.Println("ready")
 	_, _ = io.Copy(io.Discard, os.Stdin)
 	return s.Stop(context.Background())
@@ -48,14 +56,17 @@ func serve(args []string) error {
 	if err != nil {
 		return err
 	}
+
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: port, NoSigs: true, JetStream: true, StoreDir: args[2], SyncAlways: true})
 	if err != nil {
 		return err
 	}
+
 	s.Start()
 	if !s.ReadyForConnections(20 * time.Second) {
 		return fmt.Errorf("the server does not listen at port %d", port)
 	}
+
 	fmt.Println("ready")
 	_, _ = io.Copy(io.Discard, os.Stdin)
 	return nil

@@ -28,6 +28,7 @@ func seen(t *testing.T, of interface {
 		all, err = of.Seen(t.Context())
 		return err == nil && len(all.Items) >= events
 	}, 2*time.Minute, 50*time.Millisecond, "%d events of %d: %v", len(all.Items), events, all.Items)
+
 	return all
 }
 
@@ -44,10 +45,12 @@ func TestStreams(t *testing.T) {
 			if i == sales/3 {
 				c.Kill(0)
 			}
+
 			item := fmt.Sprint("item ", i)
 			if i%10 == 5 {
 				item = "hard " + item
 			}
+
 			want = append(want, item)
 			for n := range shops {
 				shop := market.ShopID(fmt.Sprintf("shop %d, *.>", n))
@@ -58,11 +61,13 @@ func TestStreams(t *testing.T) {
 				}
 			}
 		}
+
 		c.Restart(0)
 		for n := range shops {
 			all := seen(t, market.GetReport(c, market.ShopID(fmt.Sprintf("shop %d, *.>", n))), sales)
 			require.Equal(t, want, slices.Compact(all.Items))
 		}
+
 		require.NoError(t, market.Notes.On(c).Publish(ctx, "rain"))
 		require.Equal(t, []string{"rain"}, seen(t, market.GetDiary(c, ""), 1).Items)
 	})
@@ -97,16 +102,19 @@ func TestSubscribing(t *testing.T) {
 				require.NoError(t, market.Sales.At(c, "bruges").Publish(ctx, market.Sale{Item: "another's"}))
 			}
 		}
+
 		sell(0, 5)
 		a := market.GetAuditor(c, "ann")
 		require.NoError(t, a.Follow(ctx, "ghent", stream.Start))
 		first := seen(t, a, 5)
+
 		for i := range 3 { // wherever the grain was
 			c.Kill(i)
 			sell(5+i, 6+i)
 			seen(t, a, 6+i)
 			c.Restart(i)
 		}
+
 		require.Equal(t, "0 1 2 3 4 5 6 7", strings.Join(seen(t, a, 8).Items, " "))
 		require.NoError(t, a.Follow(ctx, "ghent", first.Last)) // back
 		require.Equal(t, "5 6 7", strings.Join(seen(t, a, 3).Items, " "))
@@ -116,11 +124,13 @@ func TestSubscribing(t *testing.T) {
 // A client reads a stream by itself, from any position.
 func TestReadingStreams(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 2, market.Grains())
 	ctx := t.Context()
 	for i := range 200 {
 		require.NoError(t, market.Sales.At(c, "ghent").PublishOnce(ctx, fmt.Sprint(i/2), market.Sale{Item: fmt.Sprint(i)}))
 	}
+
 	for _, place := range []grains.Caller{c, c.Silo(0)} {
 		var after stream.Position
 		for _, from := range []int{0, 50} {
@@ -129,9 +139,12 @@ func TestReadingStreams(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, fmt.Sprint(2*next), e.Value.Item)
 				require.Greater(t, e.At, after)
-				if next++; next == 50 {
+
+				next++
+				if next == 50 {
 					after = e.At
 				}
+
 				if next == from+50 {
 					break
 				}
@@ -142,12 +155,14 @@ func TestReadingStreams(t *testing.T) {
 
 func TestStreamsThatCannotBe(t *testing.T) {
 	t.Parallel()
+
 	c := graintest.Start(t, 1, market.Grains())
 	var invalid *grains.Invalid
 	for _, name := range []string{"", "a b", "a.b", "a*", strings.Repeat("a", 65), "é"} {
 		require.ErrorAs(t, stream.Of[string](name).On(c).Publish(t.Context(), "x"), &invalid, "%q", name)
 		require.Contains(t, invalid.Error(), `"sales"`)
 	}
+
 	require.ErrorAs(t, market.Sales.At(c, market.ShopID(strings.Repeat("é", 500))).Publish(t.Context(), market.Sale{}), &invalid)
 	require.ErrorAs(t, market.Notes.On(c).PublishOnce(t.Context(), strings.Repeat("x", 129), "x"), &invalid)
 	require.ErrorIs(t, stream.Of[string]("unknown").On(c).Publish(t.Context(), "x"), grains.ErrNoSuchKind)
@@ -165,6 +180,7 @@ func TestASubscriptionSkipsWhatCannotBeDecoded(t *testing.T) {
 		_, err = log.Append(t.Context(), "sales", wire.Event{Key: "ghent", Data: []byte{0xff}})
 		require.NoError(t, err)
 		require.NoError(t, market.Sales.At(c, "ghent").Publish(t.Context(), market.Sale{Item: "good"}))
+
 		a := market.GetAuditor(c, "ann")
 		require.NoError(t, a.Follow(t.Context(), "ghent", stream.Start))
 		require.Equal(t, []string{"good"}, seen(t, a, 1).Items)
@@ -180,6 +196,7 @@ func TestEventsOfBlocksKeepTheirOrder(t *testing.T) {
 			want = append(want, fmt.Sprint(i, "a"), fmt.Sprint(i, "b"))
 			require.NoError(t, market.GetShop(c, "ghent").SellAll(t.Context(), []market.Sale{{Item: want[2*i]}, {Item: want[2*i+1]}}))
 		}
+
 		require.Equal(t, want, seen(t, market.GetReport(c, "ghent"), len(want)).Items)
 	})
 }
@@ -189,11 +206,14 @@ func TestASiloWithoutAMajorityStopsWhileSubscribersSave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 2, market.Grains())
 		c.Kill(0)
+
 		for i := range 50 {
 			require.NoError(t, market.Sales.At(c.Silo(1), market.ShopID(fmt.Sprint(i))).Publish(t.Context(), market.Sale{}))
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 		defer cancel()
+
 		require.NoError(t, c.Stop(ctx, 1))
 		require.NoError(t, ctx.Err())
 	})

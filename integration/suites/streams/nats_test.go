@@ -52,6 +52,7 @@ func begin(ctx context.Context, c grains.Caller) *load {
 	for i := range 8 {
 		shop := market.ShopID(fmt.Sprint("shop ", i))
 		l.shops = append(l.shops, shop)
+
 		l.done.Go(func() {
 			for n := 0; ; n++ {
 				select {
@@ -59,31 +60,37 @@ func begin(ctx context.Context, c grains.Caller) *load {
 					return
 				case <-time.After(5 * time.Millisecond):
 				}
+
 				item := strconv.Itoa(n)
 				err := market.Sales.At(c, shop).Publish(ctx, market.Sale{Item: item})
 				l.mu.Lock()
-				if l.last = err; err == nil {
+				l.last = err
+				if err == nil {
 					l.acked[shop] = append(l.acked[shop], item)
 				}
 				l.mu.Unlock()
 			}
 		})
 	}
+
 	return l
 }
 
 func (l *load) count() (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, all := range l.acked {
 		n += len(all)
 	}
+
 	return n
 }
 
 // more waits until so many more events were acknowledged.
 func (l *load) more(t *testing.T, n int) {
 	t.Helper()
+
 	before := l.count()
 	defer func() {
 		l.mu.Lock()
@@ -92,27 +99,35 @@ func (l *load) more(t *testing.T, n int) {
 			t.Log("the last publish:", l.last)
 		}
 	}()
-	require.Eventually(t, func() bool { return l.count() >= before+n }, time.Minute, 20*time.Millisecond, "%d events were acknowledged, and then no %d more", before, n)
+
+	require.Eventually(t, func() bool { return l.count() >= before+n }, time.Minute,
+		20*time.Millisecond, "%d events were acknowledged, and then no %d more", before, n)
 }
 
 func (l *load) check(t *testing.T) {
 	t.Helper()
+
 	close(l.stop)
 	l.done.Wait()
+
 	for _, shop := range l.shops {
 		var got market.Seen
 		lacks := func() (missing []string) {
 			var err error
-			if got, err = market.GetReport(l.c, shop).Seen(t.Context()); err != nil {
+			got, err = market.GetReport(l.c, shop).Seen(t.Context())
+			if err != nil {
 				return []string{err.Error()}
 			}
+
 			had := map[string]bool{}
 			for _, item := range got.Items {
 				had[item] = true
 			}
+
 			return slices.DeleteFunc(slices.Clone(l.acked[shop]), func(item string) bool { return had[item] })
 		}
 		require.Eventually(t, func() bool { return len(lacks()) == 0 }, time.Minute, 50*time.Millisecond, "%s lacks events", shop)
+
 		require.True(t, slices.IsSortedFunc(got.Items, func(a, b string) int {
 			x, errA := strconv.Atoi(a)
 			y, errB := strconv.Atoi(b)
@@ -125,9 +140,17 @@ func (l *load) check(t *testing.T) {
 // Neither the death of the server nor that of a silo loses what was acknowledged.
 func TestServerAndSiloDie(t *testing.T) {
 	t.Parallel()
-	port, dir := reserve(t, 1), t.TempDir()
+
+	port := reserve(t, 1)
+	dir := t.TempDir()
 	broker := spawn(t, "nats", strconv.Itoa(port), dir)
-	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: market.Grains(), Streams: natsstream.New(natsstream.Config{URL: fmt.Sprintf("nats://127.0.0.1:%d", port)})})
+
+	c := graintest.StartWith(t, graintest.Config{
+		Silos:   3,
+		Grains:  market.Grains(),
+		Streams: natsstream.New(natsstream.Config{URL: fmt.Sprintf("nats://127.0.0.1:%d", port)}),
+	})
+
 	l := begin(t.Context(), c)
 	l.more(t, 100)
 	broker.Kill()
@@ -149,16 +172,24 @@ var script string
 // A program without Martinelli, and without a library for NATS, publishes and reads.
 func TestClientInAnotherLanguage(t *testing.T) {
 	t.Parallel()
+
 	python, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("there is no python3")
 	}
+
 	port := reserve(t, 1)
 	broker := spawn(t, "nats", strconv.Itoa(port), t.TempDir())
 	t.Cleanup(func() { _ = broker.Stop() })
-	c := graintest.StartWith(t, graintest.Config{Silos: 1, Grains: market.Grains(), Streams: natsstream.New(natsstream.Config{URL: fmt.Sprintf("nats://127.0.0.1:%d", port)})})
+
+	c := graintest.StartWith(t, graintest.Config{
+		Silos:   1,
+		Grains:  market.Grains(),
+		Streams: natsstream.New(natsstream.Config{URL: fmt.Sprintf("nats://127.0.0.1:%d", port)}),
+	})
 	require.NoError(t, market.Notes.On(c).Publish(t.Context(), "from Go"))
 	require.NoError(t, market.Sales.At(c, "Sint-Niklaas, 1.").Publish(t.Context(), market.Sale{Item: "a bottle", Amount: -3}))
+
 	out, err := exec.CommandContext(t.Context(), python, "-c", script, strconv.Itoa(port)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.Equal(t, "from Go\na bottle\n", string(out))

@@ -33,15 +33,18 @@ func (d *database) Save(ctx context.Context, by state.Owner, f state.Field, r st
 			return "", err
 		}
 	}
+
 	return d.now.Load().Save(ctx, by, f, r)
 }
 
 func TestAStoreThatIsOlderThanTheClusterIsNoticed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d, backup := &database{}, &state.Memory{}
+		d := &database{}
+		backup := &state.Memory{}
 		d.now.Store(&state.Memory{})
 		d.copy.Store(backup)
+
 		c := graintest.StartWith(t, graintest.Config{Silos: 2, Grains: saved.Grains(), States: d})
 		warnings := func() string {
 			time.Sleep(25 * time.Second)
@@ -50,17 +53,21 @@ func TestAStoreThatIsOlderThanTheClusterIsNoticed(t *testing.T) {
 			return strings.Join(r.Warnings, "\n")
 		}
 		require.Empty(t, warnings())
+
 		d.copy.Store(nil)
 		require.Empty(t, warnings())
 		d.now.Store(backup)
 		require.Contains(t, warnings(), "the storage of states is older than the cluster expects")
+
 		for i := range 2 {
 			require.NoError(t, c.Stop(t.Context(), i))
 			c.Restart(i)
 		}
+
 		require.Contains(t, warnings(), "is as it was about")
 		c.Advance(time.Hour)
 		require.Empty(t, warnings())
+
 		d.now.Store(&state.Memory{})
 		require.Contains(t, warnings(), "is empty or another one")
 	})

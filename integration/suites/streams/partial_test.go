@@ -28,12 +28,25 @@ func (dir keptIn) Open(at wire.EventSite) (wire.EventLog, error) {
 func TestABackupWhileTheServersDoNotServe(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, dir, network := t.Context(), t.TempDir(), silo.NewNetwork()
+		ctx := t.Context()
+		dir := t.TempDir()
+		network := silo.NewNetwork()
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "1.files"), []byte(`["jetstream/$G/streams/streams_sales/msgs/1.blk"]`), 0o600))
-		s, err := silo.Start(ctx, silo.Config{Grains: market.Grains(), Advertise: "a:1", Network: network, Streams: keptIn(dir), Logger: slog.New(slog.DiscardHandler)})
+		s, err := silo.Start(ctx, silo.Config{
+			Grains:    market.Grains(),
+			Advertise: "a:1",
+			Network:   network,
+			Streams:   keptIn(dir),
+			Logger:    slog.New(slog.DiscardHandler),
+		})
 		require.NoError(t, err)
 		defer stop(s)
-		operator, err := cluster.Operate(ctx, cluster.Config{Silos: "a:1", Listen: "operator:1", Network: network.Messages, Logger: slog.New(slog.DiscardHandler)}, "")
+		operator, err := cluster.Operate(ctx, cluster.Config{
+			Silos:   "a:1",
+			Listen:  "operator:1",
+			Network: network.Messages,
+			Logger:  slog.New(slog.DiscardHandler),
+		}, "")
 		require.NoError(t, err)
 		defer operator.Close()
 

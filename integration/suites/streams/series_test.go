@@ -35,6 +35,7 @@ func TestAFailureInASeriesCountsForItsEventAlone(t *testing.T) {
 		}
 		return failsIfBad(ctx, key, text)
 	}
+
 	atDesk(t, graintest.Config{Silos: 3}, do, func(t *testing.T, d *desk) {
 		causes := map[string]string{"bad": errBad.Error(), "panic": "panic", "3m": "//grain:timeout"}
 		for _, n := range numbers(8) {
@@ -42,6 +43,7 @@ func TestAFailureInASeriesCountsForItsEventAlone(t *testing.T) {
 				d.gather(inbox.Jobs, d.Key(n+bad), "1s", "a", "b", bad, "c", "d")
 			}
 		}
+
 		d.Advance(8 * time.Minute)
 		letters := map[string]string{}
 		for _, l := range d.letters() {
@@ -50,6 +52,7 @@ func TestAFailureInASeriesCountsForItsEventAlone(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, strings.HasSuffix(l.Key, e.Value), "the letter of %s has the event %s", l.Key, e.Value)
 		}
+
 		for _, n := range numbers(8) {
 			for bad, cause := range causes {
 				require.Equal(t, []string{"1s", "a", "b", "c", "d"}, d.got(d.Key(n+bad)))
@@ -66,10 +69,12 @@ func TestASeriesThatIsCutShortKeepsItsOrder(t *testing.T) {
 		for _, n := range numbers(8) {
 			d.gather(inbox.Notes, d.Key("key"+n), texts...)
 		}
+
 		other := d.neighbour(d.Key("key0")) // its events push that lane out of the window in the middle of a series
 		time.Sleep(2 * time.Second)
 		d.publish(inbox.Notes, other, numbers(1100)...)
 		time.Sleep(5 * time.Second)
+
 		for _, n := range numbers(8) {
 			require.Equal(t, texts, d.got(d.Key("key"+n)))
 		}
@@ -84,11 +89,13 @@ func TestADeletionEndsASeries(t *testing.T) {
 		}
 		return wait(ctx, key, text)
 	}
+
 	atDesk(t, graintest.Config{Silos: 3}, do, func(t *testing.T, d *desk) {
 		at.Store(d)
 		for _, n := range numbers(8) {
 			d.gather(inbox.Notes, d.Key(n), "1s", "a", "delete", "b", "c")
 		}
+
 		time.Sleep(10 * time.Second)
 		for _, n := range numbers(8) {
 			require.Equal(t, []string{"1s", "a", "delete"}, d.got(d.Key(n)))
@@ -106,17 +113,21 @@ func TestASeriesWithoutAnAnswerLosesNothing(t *testing.T) {
 		if _, before := hung.LoadOrStore(key, true); before {
 			return nil
 		}
+
 		time.Sleep(190 * time.Second)
 		return errBad
 	}
+
 	atDesk(t, graintest.Config{Silos: 3}, do, func(t *testing.T, d *desk) {
 		for _, n := range numbers(8) {
 			d.gather(inbox.Jobs, d.Key(n), "1s", "a", "b", "hang", "c")
 		}
+
 		d.Advance(5 * time.Minute)
 		for _, n := range numbers(8) {
 			require.Contains(t, []string{"1s a b hang c", "1s a b a b hang c"}, strings.Join(d.got(d.Key(n)), " "))
 		}
+
 		require.Empty(t, d.letters())
 	})
 }
@@ -130,15 +141,18 @@ func TestASeriesEndsAtAnEventThatWasNotTaken(t *testing.T) {
 		}
 		return next(ctx)
 	}
+
 	atDesk(t, graintest.Config{Silos: 3, Incoming: []grains.Interceptor{third}}, wait, func(t *testing.T, d *desk) {
 		texts := []string{"1s", "a", "b", "c", "d"}
 		for _, n := range numbers(8) {
 			d.gather(inbox.Notes, d.Key(n), texts...)
 		}
+
 		time.Sleep(5 * time.Second)
 		for _, n := range numbers(8) {
 			require.Equal(t, texts, d.got(d.Key(n)))
 		}
+
 		for _, n := range seen.Range {
 			require.EqualValues(t, len(texts)+1, n.(*atomic.Int32).Load())
 		}
@@ -155,10 +169,12 @@ func TestASeriesEndsAtAnErrorAfterTheMethod(t *testing.T) {
 		}
 		return err
 	}
+
 	atDesk(t, graintest.Config{Silos: 3, Incoming: []grains.Interceptor{third}}, wait, func(t *testing.T, d *desk) {
 		for _, n := range numbers(8) {
 			d.gather(inbox.Notes, d.Key(n), "1s", "a", "b", "c")
 		}
+
 		time.Sleep(5 * time.Second)
 		for _, n := range numbers(8) {
 			require.Equal(t, []string{"1s", "a", "b", "b", "c"}, d.got(d.Key(n)))

@@ -21,17 +21,20 @@ import (
 // The death of a silo that keeps events itself loses none that was acknowledged.
 func TestServerInSilo(t *testing.T) {
 	t.Parallel()
+
 	addr, dir := porttest.Addr(t), t.TempDir()
 	s := spawn(t, "silo", addr, dir, "", "")
 	c, err := cluster.Connect(t.Context(), cluster.Config{Silos: addr, Grains: market.Shared()})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
+
 	l := begin(t.Context(), c)
 	for range 2 {
 		l.more(t, 100)
 		s.Kill()
 		s = spawn(t, "silo", addr, dir, "", "")
 	}
+
 	l.more(t, 100)
 	l.check(t)
 	require.NoError(t, s.Stop())
@@ -51,12 +54,14 @@ func newProcess(t *testing.T) *process {
 			p.Kill()
 		}
 	})
+
 	return p
 }
 
 // start starts processes at once: after the death of all they wait for each other.
 func start(t *testing.T, join string, all ...*process) {
 	t.Helper()
+
 	errs := make(chan error, len(all))
 	for _, p := range all {
 		go func() {
@@ -65,6 +70,7 @@ func start(t *testing.T, join string, all ...*process) {
 			errs <- err
 		}()
 	}
+
 	for range all {
 		require.NoError(t, <-errs)
 	}
@@ -73,9 +79,11 @@ func start(t *testing.T, join string, all ...*process) {
 // serves waits until a stream of NATS is on three silos, of which p is one.
 func (p *process) serves(t *testing.T, stream string) {
 	t.Helper()
+
 	c, err := nats.Connect(p.listen, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
 	require.NoError(t, err)
 	defer c.Close()
+
 	js, err := jetstream.New(c)
 	require.NoError(t, err)
 	var seen string
@@ -84,18 +92,22 @@ func (p *process) serves(t *testing.T, stream string) {
 			t.Log(p.addr, "sees", seen)
 		}
 	}()
+
 	require.Eventually(t, func() bool {
 		s, err := js.Stream(t.Context(), stream)
 		if err != nil {
 			seen = err.Error()
 			return false
 		}
+
 		about := s.CachedInfo().Cluster
 		if about == nil {
 			return false
 		}
+
 		seen = about.Leader
-		current, mine := 1, about.Leader == c.ConnectedServerName()
+		current := 1
+		mine := about.Leader == c.ConnectedServerName()
 		for _, r := range about.Replicas {
 			seen += fmt.Sprintf(", %+v", *r)
 			if r.Current && !r.Offline {
@@ -103,6 +115,7 @@ func (p *process) serves(t *testing.T, stream string) {
 				mine = mine || r.Name == c.ConnectedServerName()
 			}
 		}
+
 		return current == 3 && mine
 	}, 2*time.Minute, 100*time.Millisecond, "%s is not on three silos", stream)
 }
@@ -154,20 +167,24 @@ func TestServersInSilos(t *testing.T) {
 // The events cannot move, because another program has the port of the first silo's server.
 func TestTheOnlyCopyOfTheEventsIsNotDrained(t *testing.T) {
 	t.Parallel()
+
 	first, second := newProcess(t), newProcess(t)
 	at := netip.MustParseAddrPort(first.addr)
 	taken, err := net.Listen("tcp", netip.AddrPortFrom(at.Addr(), at.Port()+2).String())
 	require.NoError(t, err)
 	defer taken.Close()
+
 	start(t, "", first)
 	c, err := cluster.Connect(t.Context(), cluster.Config{Silos: first.addr, Grains: market.Shared()})
 	require.NoError(t, err)
 	defer c.Close()
+
 	require.NoError(t, market.Notes.On(c).Publish(t.Context(), "kept"))
 	start(t, first.addr, second)
 	operator, err := cluster.Operate(t.Context(), cluster.Config{Silos: first.addr}, "")
 	require.NoError(t, err)
 	defer operator.Close()
+
 	err = operator.Drain(t.Context(), first.addr, nil)
 	require.ErrorIs(t, err, cluster.ErrOnlySilo)
 	require.ErrorContains(t, err, "the only copy of the events")

@@ -36,16 +36,19 @@ func serveSaver(args []string) (err error) {
 		c.States, err = local.Open(filepath.Join(args[3], "states"))
 	case "embedded":
 		server := natsserver.New(natsserver.Config{Listen: args[5]})
-		c.Streams, c.States = server, server.States()
+		c.Streams = server
+		c.States = server.States()
 	default:
 		c.States, err = bucketAt(provider)
 	}
+
 	if err != nil {
 		return err
 	}
 	if _, err := silo.Start(context.Background(), c); err != nil {
 		return err
 	}
+
 	fmt.Println("ready")
 	_, err = io.Copy(io.Discard, os.Stdin)
 	return err
@@ -56,10 +59,12 @@ func bucketAt(url string) (state.Provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	js, err := jetstream.New(conn)
 	if err != nil {
 		return nil, err
 	}
+
 	bucket, err := js.CreateOrUpdateKeyValue(context.Background(), jetstream.KeyValueConfig{Bucket: "grains"})
 	return natskv.New(bucket), err
 }
@@ -70,17 +75,24 @@ func save(t *testing.T, addr string) (more func()) {
 	c, err := cluster.Connect(t.Context(), cluster.Config{Silos: addr})
 	require.NoError(t, err)
 	var savers sync.WaitGroup
-	t.Cleanup(func() { savers.Wait(); _ = c.Close() })
+	t.Cleanup(func() {
+		savers.Wait()
+		_ = c.Close()
+	})
+
 	var saves [8]atomic.Int64
 	for i := range saves {
 		savers.Go(func() {
-			acknowledged, pace := "", time.Tick(10*time.Millisecond)
+			acknowledged := ""
+			pace := time.Tick(10 * time.Millisecond)
 			for n := 1; t.Context().Err() == nil; n++ {
 				<-pace
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				next := fmt.Sprintf("%09d", n)
 				before, err := saved.GetProfile(c, strconv.Itoa(i)).Move(ctx, saved.Address{Street: next})
-				if cancel(); err == nil {
+				cancel()
+
+				if err == nil {
 					assert.GreaterOrEqual(t, before.Street, acknowledged, "grain %d", i)
 					acknowledged = next
 					saves[i].Add(1)
@@ -88,6 +100,7 @@ func save(t *testing.T, addr string) (more func()) {
 			}
 		})
 	}
+
 	return func() {
 		t.Helper()
 		for i := range saves {
@@ -106,6 +119,7 @@ func TestSavesOutliveSIGKILLOfTheSilo(t *testing.T) {
 	for _, provider := range []string{"ledger", "local", "embedded"} {
 		t.Run(provider, func(t *testing.T) {
 			t.Parallel()
+
 			p := newProcess(t)
 			p.save(t, provider, "")
 			more := save(t, p.addr)
@@ -119,7 +133,10 @@ func TestSavesOutliveSIGKILLOfTheSilo(t *testing.T) {
 
 func TestSavesOutliveSIGKILLOfNATS(t *testing.T) {
 	t.Parallel()
-	port, dir, p := strconv.Itoa(reserve(t, 1)), t.TempDir(), newProcess(t)
+
+	port := strconv.Itoa(reserve(t, 1))
+	dir := t.TempDir()
+	p := newProcess(t)
 	broker := spawn(t, "nats", port, dir)
 	t.Cleanup(func() { broker.Kill() })
 	p.save(t, "127.0.0.1:"+port, "")
@@ -135,7 +152,10 @@ func TestSavesOutliveSIGKILLOfNATS(t *testing.T) {
 // The bucket moves from the first silo's server to those of three, and then the first silo is killed.
 func TestSavesInTheServersOfSeveralSilos(t *testing.T) {
 	t.Parallel()
-	first, second, third := newProcess(t), newProcess(t), newProcess(t)
+
+	first := newProcess(t)
+	second := newProcess(t)
+	third := newProcess(t)
 	first.save(t, "embedded", "")
 	more := save(t, first.addr)
 	more()
@@ -152,6 +172,7 @@ func awaitVoters(t *testing.T, addr string, n int) {
 	c, err := cluster.Connect(t.Context(), cluster.Config{Silos: addr})
 	require.NoError(t, err)
 	defer c.Close()
+
 	require.Eventually(t, func() bool {
 		return c.View().Settled() && len(slices.DeleteFunc(c.View().Living(), func(m view.Member) bool { return !m.Voter })) == n
 	}, time.Minute, 50*time.Millisecond)

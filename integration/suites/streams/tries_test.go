@@ -35,16 +35,20 @@ func (f *fan) OnActivate(context.Context) error {
 func (f *fan) onTip(_ context.Context, text string, at stream.Position) error {
 	c := f.club
 	if text == "bad" && !c.mended.Load() {
-		if c.failures.Add(1); c.leaves {
+		c.failures.Add(1)
+		if c.leaves {
 			grains.Deactivate(f)
 		}
 		return errBad
 	}
+
 	if !c.forgets {
 		c.last.Store(uint64(at))
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.taken = append(c.taken, text)
 	return nil
 }
@@ -134,9 +138,11 @@ func TestADeadLetterComesAgainOnlyToAGrainThatGoesBack(t *testing.T) {
 		c.publish(inbox.Tips, "ann", "first", "bad")
 		c.call(1, 8*time.Minute)
 		require.Len(t, c.letters(), 1)
+
 		c.mended.Store(true)
 		c.renew()
 		require.Equal(t, []string{"first"}, c.had())
+
 		c.last.Store(0)
 		c.renew()
 		require.Equal(t, []string{"first", "first", "bad"}, c.had())
@@ -150,6 +156,7 @@ func TestThePauseAfterATryOutlastsTheActivation(t *testing.T) {
 		c.call(200, 51*time.Millisecond) // no call comes in the instant of a try, before that try is stored
 		require.Empty(t, c.letters())
 		require.EqualValues(t, 7, c.failures.Load())
+
 		c.mended.Store(true)
 		c.call(1, 5*time.Second)
 		require.Equal(t, []string{"bad"}, c.had())
@@ -163,6 +170,7 @@ func TestOnlyALongFailureIsWrittenToTheLedger(t *testing.T) {
 		for _, text := range []string{"streams.Fan", "ann", "tips", "ann", "onTip"} {
 			_, _ = fmt.Fprintf(h, "%d:%s", len(text), text)
 		}
+
 		id := wire.NewID("martinelli.streams", fmt.Sprintf("tries/%x", h.Sum(nil)))
 		c.call(1, time.Second)
 		notes := wire.EventServiceOf(c.active.Load()).Notes()
@@ -178,6 +186,7 @@ func TestOnlyALongFailureIsWrittenToTheLedger(t *testing.T) {
 			left, _, err := notes.Open(t.Context(), id)
 			require.NoError(t, err)
 			require.Empty(t, left)
+
 			return replace(t.Context(), nil) != nil // it fails if the record was written meanwhile
 		}
 		require.False(t, written(10*time.Second), "seven tries")

@@ -27,11 +27,13 @@ func main() {
 	if len(os.Args) > 2 {
 		task = timeWrites
 	}
+
 	if r, err := task(context.Background(), os.Args[1]); err != nil {
 		js.Global().Call("fail", err.Error())
 	} else {
 		js.Global().Call("finish", r)
 	}
+
 	select {} // the browser may still call back
 }
 
@@ -76,7 +78,8 @@ func visit(ctx context.Context, user string) (result, error) {
 }
 
 func useVariables(ctx context.Context, n *edge.Node, user string) error {
-	visits, notes := things.Counters.At(n, 0), things.Maps.At(n, 0)
+	visits := things.Counters.At(n, 0)
+	notes := things.Maps.At(n, 0)
 	if err := n.Hold(ctx, visits, notes, things.Suggested.At(n, user), dataflow.On(n, things.Likes)); err != nil {
 		return err
 	}
@@ -86,10 +89,12 @@ func useVariables(ctx context.Context, n *edge.Node, user string) error {
 	if err := notes.Set(ctx, user, "was here"); err != nil {
 		return err
 	}
+
 	count, err := visits.Value(ctx)
 	if err != nil {
 		return err
 	}
+
 	note, _, err := notes.Get(ctx, user)
 	show(fmt.Sprint(count, " visits; ", user, " ", note))
 	return err
@@ -101,10 +106,12 @@ func useDerived(ctx context.Context, n *edge.Node, user string) error {
 	if err := things.Liked.At(n, user).Add(ctx, thing); err != nil {
 		return err
 	}
+
 	for change, err := range dataflow.On(n, things.Likes).Watch(ctx) {
 		if err != nil {
 			return err
 		}
+
 		for _, e := range change.Born {
 			if e.Key == thing {
 				show(fmt.Sprint(e.Value, " like ", thing))
@@ -112,6 +119,7 @@ func useDerived(ctx context.Context, n *edge.Node, user string) error {
 			}
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -119,18 +127,22 @@ func useSilos(ctx context.Context, n *edge.Node, user string) error {
 	if err := n.Flush(ctx); err != nil {
 		return err
 	}
+
 	for _, refusal := range n.Refused() {
 		return refusal
 	}
+
 	online, err := n.Online(ctx)
 	if err != nil {
 		return err
 	}
+
 	till := things.GetTill(online, 0)
 	price, err := till.Echo(ctx, 3)
 	if err != nil {
 		return err
 	}
+
 	return txn.Atomic(ctx, online, func(ctx context.Context) error {
 		if err := till.Pay(ctx, price); err != nil {
 			return err

@@ -23,19 +23,23 @@ func timeWrites(ctx context.Context, user string) (result, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	key := rand.Int64()
 	online, err := write(ctx, user, "/edge", key, count, 0)
 	if err != nil {
 		return nil, err
 	}
+
 	offline, err := write(ctx, user, "", key, count, 0)
 	if err != nil {
 		return nil, err
 	}
+
 	paused, err := write(ctx, user+"-paused", "/edge", rand.Int64(), count, frame)
 	if err != nil {
 		return nil, err
 	}
+
 	long, err := write(ctx, user+"-long", "/edge", rand.Int64(), 10*count, 0)
 	return result{"Online": online, "Offline": offline, "Paused": paused, "Long": long}, err
 }
@@ -45,23 +49,28 @@ func write(ctx context.Context, user, sync string, key int64, count int, pause t
 	if err != nil {
 		return nil, err
 	}
+
 	set := things.Sets.At(n, key)
 	if err := n.Hold(ctx, set); err != nil {
 		return nil, err
 	}
+
 	for range count {
 		e := fmt.Sprintf("%024x", rand.Uint64())
 		began := now()
 		if err := set.Add(ctx, e); err != nil {
 			return nil, err
 		}
+
 		times = append(times, now()-began)
 		time.Sleep(pause)
 	}
+
 	if sync != "" {
 		if err := n.Flush(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	return times, n.Close()
 }

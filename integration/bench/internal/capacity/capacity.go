@@ -51,48 +51,68 @@ type load struct {
 func Bars(r *report.Report, short bool, progress io.Writer) error {
 	blocks, clusters := 20_000, 5
 	if short {
-		blocks, clusters = 5_000, 1
+		blocks = 5_000
+		clusters = 1
 	}
+
 	held := load{ledgers: view.Ledgers{Count: 12, Replicas: 3}}
 	tenants := load{ledgers: held.ledgers, tenants: 1_000}
+
 	s := &report.Section{
 		Title:   "entries that the busiest silo applies for each block",
 		Columns: report.Row{"cluster", "blocks that take any grains", "3 silos", "6 silos", "12 silos", "growth to 6", "growth to 12"},
 		Notes: []string{
-			fmt.Sprintf("%d blocks of %d grains, chosen uniformly. The others stay within a ledger. No block changes a variable: that is an entry on every silo.", blocks, perBlock),
+			fmt.Sprintf("%d blocks of %d grains, chosen uniformly. The others stay within a ledger. No block changes a variable: "+
+				"that is an entry on every silo.", blocks, perBlock),
 			fmt.Sprintf("Growth is that of capacity, divided by that of the silos. Each figure is the worst of %d clusters with other ids of silos.", clusters),
 		},
 	}
-	for _, l := range []load{{}, held, {ledgers: held.ledgers, anywhere: 10}, {ledgers: held.ledgers, anywhere: 100}, tenants, {ledgers: view.Ledgers{Count: 12, Replicas: 5}}} {
+
+	for _, l := range []load{
+		{},
+		held,
+		{ledgers: held.ledgers, anywhere: 10},
+		{ledgers: held.ledgers, anywhere: 100},
+		tenants,
+		{ledgers: view.Ledgers{Count: 12, Replicas: 5}},
+	} {
 		fmt.Fprintf(progress, "counting entries: %v, %d %% of blocks take any grains\n", l.ledgers, l.anywhere)
 		entries, err := l.run(blocks)
 		if err != nil {
 			return fmt.Errorf("counting the entries of %v: %w", l.ledgers, err)
 		}
+
 		row := report.Row{l.ledgers.String(), fmt.Sprintf("%d %%", l.anywhere)}
 		if l == tenants {
 			row[0] = fmt.Sprintf("%v, %d tenants", l.ledgers, l.tenants)
 		}
+
 		var costs []float64
 		for _, silos := range sizes {
 			worst := 0
 			for seed := range clusters {
 				worst = max(worst, busiest(l.ledgers, entries, silos, uint64(seed)))
 			}
+
 			costs = append(costs, float64(worst)/float64(blocks))
 			row = append(row, report.Number(costs[len(costs)-1]))
 		}
+
 		least := math.Inf(1)
 		for i := 1; i < len(sizes); i++ {
 			growth := costs[0] / costs[i] * float64(sizes[0]) / float64(sizes[i])
-			row, least = append(row, report.Number(growth)), min(least, growth)
+			row = append(row, report.Number(growth))
+			least = min(least, growth)
 		}
-		if s.Rows = append(s.Rows, row); l == held {
+
+		s.Rows = append(s.Rows, row)
+		if l == held {
 			r.AtLeast("capacity's growth over that of silos, 3 to 6 and 12, blocks within a ledger of 3 replicas", least, leastGrowth)
 		} else if l == tenants {
 			r.AtMost("entries of the busiest of 12 silos for each block within a tenant", costs[len(costs)-1], mostInTenants)
 		}
 	}
+
 	r.Sections = append(r.Sections, s)
 	return nil
 }
@@ -104,12 +124,14 @@ func busiest(l view.Ledgers, entries []int, silos int, seed uint64) int {
 	for i := range ids {
 		ids[i] = view.SiloID(strconv.FormatUint(random.Uint64(), 16))
 	}
+
 	applied := make([]int, silos)
 	for i, replicas := range l.Place(ids) {
 		for _, id := range replicas {
 			applied[slices.Index(ids, id)] += entries[1+i]
 		}
 	}
+
 	return entries[0] + slices.Max(applied)
 }
 
@@ -122,6 +144,7 @@ func (all logs) Ask(requests ...commit.Request) []commit.Reply {
 		l := all[r.Ledger]
 		replies[i].Results, replies[i].Err = commit.DecodeResults(l.Apply(l.Pos()+1, commit.EncodeEntry(r.Commands...)))
 	}
+
 	return replies
 }
 
@@ -163,22 +186,27 @@ func (l load) run(blocks int) (entries []int, err error) {
 	for n := range all {
 		all[n] = commit.NewLedger(commit.Config{Number: n})
 	}
+
 	router := commit.Router{Ledgers: l.ledgers.Count, Of: l.ledgerOf, Zero: all[0]}
-	keys, by := make([]commit.StateKey, grains), map[int][]commit.StateKey{}
+	keys := make([]commit.StateKey, grains)
+	by := map[int][]commit.StateKey{}
 	for i := range keys {
 		keys[i] = commit.StateKey{Grain: l.grain(i), State: 1}
 		by[l.circle(i)] = append(by[l.circle(i)], keys[i])
 	}
+
 	clients := slices.Max(sizes)
 	for range clients {
 		all.send(0, commit.Register{})
 	}
+
 	random := rand.New(rand.NewPCG(1, 1))
 	for i := range blocks {
 		among := keys
 		if random.IntN(100) >= l.anywhere {
 			among = by[l.circle(random.IntN(grains))]
 		}
+
 		d := commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: uint64(1 + i%clients), Seq: uint64(1 + i/clients)}, N: 1}}
 		for len(d.Reads) < perBlock {
 			key := among[random.IntN(len(among))]
@@ -187,17 +215,22 @@ func (l load) run(blocks int) (entries []int, err error) {
 				d.Reads, d.Writes = append(d.Reads, read), append(d.Writes, commit.Write{Key: key, Value: []byte{1}})
 			}
 		}
+
 		result, finish, err := router.Decide(all, d, commit.Confirm{Client: d.Attempt.ID.Client, UpTo: d.Attempt.ID.Seq - 1})
 		if err != nil || result.Code != commit.Committed {
 			return nil, fmt.Errorf("block %d: %w", i, cmp.Or(err, fmt.Errorf("it is %v", result.Code)))
 		}
-		if all.Ask(finish...); (i+1)%perRound == 0 {
+
+		all.Ask(finish...)
+		if (i+1)%perRound == 0 {
 			all.tend(router)
 		}
 	}
+
 	for _, ledger := range all {
 		entries = append(entries, int(ledger.Pos()))
 	}
+
 	return entries, nil
 }
 

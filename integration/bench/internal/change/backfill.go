@@ -55,6 +55,7 @@ func backfills(ctx context.Context, r *report.Run) error {
 		Title:   "Backfills on three silos",
 		Columns: report.Row{"states", "killed", "time", "states a second", "right afterwards", "p99 of calls", "without a backfill", "failed calls"},
 	}
+
 	r.Sections = append(r.Sections, section)
 	var all [3]backfilled
 	for i, states := range [...]int{few, 10 * few, 10 * few} {
@@ -64,37 +65,47 @@ func backfills(ctx context.Context, r *report.Run) error {
 		if err != nil {
 			return fmt.Errorf("a backfill of %d states: %w", states, err)
 		}
+
 		all[i] = b
 		section.Rows = append(section.Rows, report.Row{
 			states, kill, report.Nanos(float64(b.took)), report.Number(float64(states) / b.took.Seconds()), b.right,
 			report.Nanos(float64(b.during)), report.Nanos(float64(b.calm)), b.failed,
 		})
+
 		runtime.GC()
 	}
-	small, large, killed := all[0], all[1], all[2]
+
+	small := all[0]
+	large := all[1]
+	killed := all[2]
 	r.AtMost(fmt.Sprintf("backfill: time of %d states / time of %d", large.states, small.states), large.took.Seconds()/small.took.Seconds(), backfillRatio)
 	r.AtMost("backfill: values that are old, wrong or missing afterwards", float64(small.states-small.right+large.states-large.right), 0)
 	r.AtMost("backfill: calls that failed meanwhile", float64(small.failed+large.failed), 0)
 	r.Exactly("backfill: values that are right after a silo was killed", killed.right, killed.states)
 	r.Figure("backfill: p99 of calls meanwhile / p99 without one (a goal)", large.during.Seconds()/large.calm.Seconds())
+
 	return nil
 }
 
 func runBackfill(ctx context.Context, states int, kill bool) (b backfilled, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
+
 	dir, err := os.MkdirTemp("", "backfill")
 	if err != nil {
 		return b, err
 	}
 	defer os.RemoveAll(dir)
+
 	fields := []backfill.Field{backfill.Transactional, backfill.Durable}
-	old, next := backfill.Build{Number: 1, Fields: fields}, backfill.Build{Number: 2, Fields: fields}
+	old := backfill.Build{Number: 1, Fields: fields}
+	next := backfill.Build{Number: 2, Fields: fields}
 	c, err := backfill.Start(ctx, silo.Config{DataDir: dir}, old)
 	if err != nil {
 		return b, err
 	}
 	defer c.Stop()
+
 	if err := errors.Join(c.Replace(ctx, 0, next, nil), c.Replace(ctx, 1, next, nil), c.Seed(ctx, states/2), c.Replace(ctx, 2, next, nil)); err != nil {
 		return b, err
 	}
@@ -107,20 +118,24 @@ func runBackfill(ctx context.Context, states int, kill bool) (b backfilled, err 
 	if err == nil {
 		_, err = c.Await(ctx, backfill.IsDone)
 	}
+
 	b.states, b.took = states, time.Since(began)
 	during, failed := load.Take()
 	time.Sleep(backfillCalm)
 	calm, _ := load.Take()
 	b.during, b.calm, b.failed = stats.Quantile(during, 0.99), stats.Quantile(calm, 0.99), len(failed)
-	if err = errors.Join(append(load.Stop(), err)...); err != nil {
+	err = errors.Join(append(load.Stop(), err)...)
+	if err != nil {
 		return b, err
 	}
+
 	err = c.Stored(ctx, filepath.Join(dir, "backup"), func(key string, f backfill.Field, value []byte) {
 		n, _ := strconv.Atoi(strings.TrimPrefix(key, "purse-"))
 		if euros, err := (backfill.Build{Number: 3}).Decode(value); err == nil && euros == load.Amount(n, f) {
 			b.right++
 		}
 	})
+
 	return b, err
 }
 
@@ -133,5 +148,6 @@ func killMidway(ctx context.Context, c *backfill.Cluster) error {
 	if err == nil {
 		c.Kill(1)
 	}
+
 	return err
 }

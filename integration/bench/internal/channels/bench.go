@@ -53,19 +53,23 @@ func measure(ctx context.Context, r *report.Run, p plan) error {
 	if err := run(ctx, r, p, rounds); err != nil {
 		return err
 	}
+
 	s := &report.Section{
 		Title:   fmt.Sprintf("Calls of 100 B between all pairs of %d processes, medians of %d rounds", p.processes, p.rounds),
 		Columns: report.Row{"beside", "p50", "p99", "transfers, MiB/s in all"},
 		Notes:   []string{"shared: one message of 64 MiB after the other on the connections of the calls"},
 	}
+
 	for _, phase := range phases {
 		f := rounds[phase]
 		s.Rows = append(s.Rows, report.Row{phase, report.Nanos(stats.Median(f.p50)), report.Nanos(stats.Median(f.p99)), report.Number(stats.Median(f.rate))})
 	}
+
 	r.Sections = append(r.Sections, s)
 	apart := rounds[channels]
 	r.Beside(report.RoundTrip(1<<20), "transfers on their channel: time for 1 MiB", 1e9/stats.Median(apart.rate), 17)
 	r.AtMost("p99 of calls beside them / quiet p99", stats.Ratio(apart.p99, rounds[quiet].p99), 4)
 	r.AtMost("p99 of calls beside them / p99 on shared connections", stats.Ratio(apart.p99, rounds[shared].p99), 0.25)
+
 	return nil
 }

@@ -19,9 +19,11 @@ func TestMain(m *testing.M) {
 
 func TestMeasures(t *testing.T) {
 	t.Parallel()
+
 	r := &report.Run{Progress: io.Discard}
 	require.NoError(t, measure(t.Context(), r, plan{processes: 2, rounds: 1, phase: 100 * time.Millisecond}))
 	require.Len(t, r.Bars, 3)
+
 	for _, b := range r.Bars {
 		require.Positive(t, b.Value, b.Bar)
 	}

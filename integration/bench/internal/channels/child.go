@@ -47,14 +47,22 @@ type done struct {
 
 // serve is one of the processes: it says where it is, and does what it is told until its input ends.
 func serve(ctx context.Context, p *child.Parent) error {
-	n, err := actor.Start(actor.Config{Addr: "127.0.0.1:0", Limit: transferBytes, PeerQueueBytes: 4 * transferBytes, Silo: true, Logger: slog.New(slog.DiscardHandler)})
+	n, err := actor.Start(actor.Config{
+		Addr:           "127.0.0.1:0",
+		Limit:          transferBytes,
+		PeerQueueBytes: 4 * transferBytes,
+		Silo:           true,
+		Logger:         slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		return err
 	}
+
 	n.Handle(echo, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) { return b, nil })
 	for _, s := range []actor.Service{takeShared, takeBulk} {
 		n.Handle(s, func(context.Context, actor.Peer, []byte) ([]byte, error) { return nil, nil })
 	}
+
 	p.Tell(n.Addr())
 	payload := make([]byte, transferBytes)
 	return child.Answer(ctx, p, func(_ context.Context, o order) (done, error) { return o.do(n, payload) })
@@ -67,13 +75,16 @@ func (o order) do(n *actor.Node, payload []byte) (d done, err error) {
 	if o.Phase == shared {
 		service = takeShared
 	}
+
 	var mu sync.Mutex
 	var transfers, calls sync.WaitGroup
+
 	fail := func(e error) {
 		mu.Lock()
 		defer mu.Unlock()
 		err = errors.Join(err, e)
 	}
+
 	var moved atomic.Bool // all transfers have ended
 	for _, peer := range o.Peers {
 		if o.Phase != quiet {
@@ -83,12 +94,14 @@ func (o order) do(n *actor.Node, payload []byte) (d done, err error) {
 						fail(err)
 						return
 					}
+
 					mu.Lock()
 					d.Bytes += int64(len(payload))
 					mu.Unlock()
 				}
 			})
 		}
+
 		calls.Go(func() {
 			var times []float64
 			small := make([]byte, callBytes)
@@ -98,18 +111,23 @@ func (o order) do(n *actor.Node, payload []byte) (d done, err error) {
 					fail(err)
 					return
 				}
+
 				times = append(times, float64(time.Since(began)))
 				time.Sleep(callPause)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			d.Times = append(d.Times, times...)
 		})
 	}
+
 	transfers.Wait()
 	d.Took = time.Since(began)
 	moved.Store(true)
 	calls.Wait()
+
 	return d, err
 }
 
@@ -122,8 +140,10 @@ func run(ctx context.Context, r *report.Run, p plan, rounds map[string]*figures)
 			return err
 		}
 		defer one.Kill()
+
 		all = append(all, one)
 	}
+
 	for round := range p.rounds + 1 { // the first warms up
 		for _, phase := range phases {
 			r.Say("round %d of %d: %s", round, p.rounds, phase)
@@ -131,12 +151,14 @@ func run(ctx context.Context, r *report.Run, p plan, rounds map[string]*figures)
 			if err != nil {
 				return fmt.Errorf("%s: %w", phase, err)
 			}
+
 			if f := rounds[phase]; round > 0 {
 				f.p50, f.p99 = append(f.p50, stats.Quantile(times, 0.5)), append(f.p99, stats.Quantile(times, 0.99))
 				f.rate = append(f.rate, rate)
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -150,16 +172,20 @@ func together(ctx context.Context, all []*child.Process, phase string, d time.Du
 				peers = append(peers, other.Ready)
 			}
 		}
+
 		return all[i].AskJSON(ctx, order{phase, d, peers}, &answers[i], d+time.Minute)
 	})
+
 	for _, a := range answers {
 		times = append(times, a.Times...)
 		if a.Bytes > 0 {
 			rate += float64(a.Bytes) / a.Took.Seconds() / (1 << 20)
 		}
 	}
+
 	if err == nil && len(times) == 0 {
 		err = errors.New("no call was answered")
 	}
+
 	return times, rate, err
 }

@@ -47,21 +47,31 @@ var (
 
 // Render returns the picture in a format such as "svg" or "png".
 func (c Chart) Render(format string) ([]byte, error) {
-	p, legend := plot.New(), plot.NewLegend()
+	p := plot.New()
+	legend := plot.NewLegend()
 	for _, f := range []*font.Font{&p.Title.TextStyle.Font, &p.X.Label.TextStyle.Font, &p.Y.Label.TextStyle.Font,
 		&p.X.Tick.Label.Font, &p.Y.Tick.Label.Font, &legend.TextStyle.Font} {
-		f.Variant, f.Size = "Sans", 10
+		f.Variant = "Sans"
+		f.Size = 10
 	}
-	p.Title.Text, p.X.Label.Text = c.Title, c.X
-	p.Title.TextStyle.Font.Size, p.Title.Padding = 12, 8
-	legend.Top, legend.Left, legend.Padding, legend.YOffs = true, true, 4, -24
+
+	p.Title.Text = c.Title
+	p.X.Label.Text = c.X
+	p.Title.TextStyle.Font.Size = 12
+	p.Title.Padding = 8
+	legend.Top = true
+	legend.Left = true
+	legend.Padding = 4
+	legend.YOffs = -24
 	grid := plotter.NewGrid()
-	grid.Horizontal.Color, grid.Vertical.Color = color.Gray{0xe4}, nil
+	grid.Horizontal.Color = color.Gray{0xe4}
+	grid.Vertical.Color = nil
 	p.Add(grid)
 	names, err := c.addCurves(p, &legend)
 	if err != nil {
 		return nil, err
 	}
+
 	c.setAxes(p)
 
 	const margin, width = 10, 5 * vg.Inch
@@ -69,21 +79,27 @@ func (c Chart) Render(format string) ([]byte, error) {
 	for _, name := range names {
 		legendWidth = max(legendWidth, legend.TextStyle.Width(name)+legend.ThumbnailWidth+2*margin)
 	}
+
 	image, err := draw.NewFormattedCanvas(width+legendWidth, max(3.6*vg.Inch, vg.Length(50+16*len(names))), format)
 	if err != nil {
 		return nil, err
 	}
+
 	canvas := draw.New(image)
 	canvas.SetColor(color.White)
 	canvas.Fill(canvas.Path())
+
 	// The plot's own label would take height from a logarithmic axis.
 	label := p.Y.Label.TextStyle
-	label.Rotation, label.XAlign, label.YAlign = math.Pi/2, draw.XCenter, draw.YTop
+	label.Rotation = math.Pi / 2
+	label.XAlign = draw.XCenter
+	label.YAlign = draw.YTop
 	canvas.FillText(label, vg.Point{X: margin, Y: canvas.Center().Y}, c.Y)
 	p.Draw(draw.Crop(canvas, 3*margin, -legendWidth-margin, margin, -margin))
 	legend.Draw(draw.Crop(canvas, width, 0, margin, -margin))
 	var b bytes.Buffer
 	_, err = image.WriteTo(&b)
+
 	return b.Bytes(), err
 }
 
@@ -95,44 +111,61 @@ func (c Chart) addCurves(p *plot.Plot, legend *plot.Legend) (names []string, err
 		if err != nil {
 			return nil, err
 		}
-		colour, name := colours[k.Style%len(colours)], k.Name
+
+		colour := colours[k.Style%len(colours)]
+		name := k.Name
 		line.Width, line.Dashes = 1.3, dashes[k.Style%len(dashes)]
 		marks.Shape, marks.Radius = shapes[k.Style%len(shapes)], 3.5
 		if k.Earlier {
 			colour.A, line.Width, line.Dashes, marks.Shape, marks.Radius = 0x40, 5, nil, draw.CircleGlyph{}, 5
 		}
+
 		line.Color, marks.Color = colour, colour
-		drawn, thumbs := []plot.Plotter{line}, []plot.Thumbnailer{line}
+		drawn := []plot.Plotter{line}
+		thumbs := []plot.Thumbnailer{line}
 		if c.BySize || k.Labels != nil {
-			drawn, thumbs = append(drawn, marks), append(thumbs, marks)
+			drawn = append(drawn, marks)
+			thumbs = append(thumbs, marks)
 		}
+
 		if k.Labels != nil {
 			labels, err := plotter.NewLabels(plotter.XYLabels{XYs: k.Points, Labels: k.Labels})
 			if err != nil {
 				return nil, err
 			}
+
 			for i := range labels.TextStyle {
 				s := &labels.TextStyle[i]
-				s.Color, s.Font.Variant, s.Font.Size = colour, "Sans", 8
+				s.Color = colour
+				s.Font.Variant = "Sans"
+				s.Font.Size = 8
 			}
+
 			labels.Offset = vg.Point{X: 5, Y: -7}
 			drawn = append(drawn, labels)
 		}
+
 		if !k.Earlier {
 			front = append(front, drawn...)
-		} else if p.Add(drawn...); slices.Contains(names, name) {
-			continue
 		} else {
-			name += " (earlier)"
+			p.Add(drawn...)
+			if slices.Contains(names, name) {
+				continue
+			} else {
+				name += " (earlier)"
+			}
 		}
+
 		legend.Add(name, thumbs...)
 		names = append(names, name)
 	}
+
 	p.Add(front...)
 	if slices.ContainsFunc(c.Curves, func(k Curve) bool { return k.Earlier }) {
 		names = append(names, "pale: the earlier build")
 		legend.Add(names[len(names)-1], &plotter.Line{LineStyle: draw.LineStyle{Color: color.Gray{0xcc}, Width: 5}})
 	}
+
 	return names, nil
 }
 
@@ -150,18 +183,27 @@ func (c Chart) setAxes(p *plot.Plot) {
 				}
 			}
 		}
-		p.X.Scale, p.X.Tick.Marker, p.X.Min, p.X.Max = plot.LogScale{}, ticks, p.X.Min/1.1, p.X.Max*1.1
+
+		p.X.Scale = plot.LogScale{}
+		p.X.Tick.Marker = ticks
+		p.X.Min = p.X.Min / 1.1
+		p.X.Max = p.X.Max * 1.1
 	}
+
 	label := number
 	if c.Unit != nil {
 		label = c.Unit
 	}
+
 	// A few great values would press all others against the axis.
 	if c.Log || c.BySize && p.Y.Min > 0 && p.Y.Max > 20*p.Y.Min {
 		p.Y.Scale, p.Y.Tick.Marker, p.Y.Min, p.Y.Max = plot.LogScale{}, logTicks(label), p.Y.Min/1.7, p.Y.Max*1.7
 		return
 	}
-	p.Y.Tick.Marker, p.Y.Min, p.Y.Max = roundTicks(label), min(0, p.Y.Min), max(1, p.Y.Max)*1.08
+
+	p.Y.Tick.Marker = roundTicks(label)
+	p.Y.Min = min(0, p.Y.Min)
+	p.Y.Max = max(1, p.Y.Max) * 1.08
 }
 
 // roundTicks marks four to ten round numbers.
@@ -173,9 +215,11 @@ func roundTicks(label func(float64) string) plot.Ticker {
 		} else if steps < 4 {
 			step /= 2
 		}
+
 		for i := int(math.Ceil(low / step)); float64(i)*step <= high; i++ {
 			ticks = append(ticks, plot.Tick{Value: float64(i) * step, Label: label(float64(i) * step)})
 		}
+
 		return ticks
 	})
 }
@@ -190,6 +234,7 @@ func logTicks(label func(float64) string) plot.Ticker {
 				}
 			}
 		}
+
 		return ticks
 	})
 }

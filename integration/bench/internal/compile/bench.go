@@ -64,6 +64,7 @@ func (c *comparison) inTurns(turns int, f func(which int) error) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

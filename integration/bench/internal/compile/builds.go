@@ -32,6 +32,7 @@ func processorTime(ctx context.Context, dir string, commands ...[]string) (secon
 		}
 		seconds += result.CPU.Seconds()
 	}
+
 	return seconds, nil
 }
 
@@ -45,11 +46,13 @@ func (c *comparison) copyTrips(ctx context.Context) (dirs [2]string, _ error) {
 		if _, err := child.Run(ctx, dirs[i], "go", "mod", "edit", "-replace", "github.com/martinelli-go/martinelli="+root); err != nil {
 			return dirs, err
 		}
+
 		// A checkout may require later versions of libraries than the application lists.
 		if _, err := child.Run(ctx, dirs[i], "go", "mod", "tidy"); err != nil {
 			return dirs, err
 		}
 	}
+
 	return dirs, nil
 }
 
@@ -59,6 +62,7 @@ func (c *comparison) packages(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	section := c.section("Seconds of processor time to compile one package")
 	for _, p := range []struct {
 		name string
@@ -69,11 +73,13 @@ func (c *comparison) packages(ctx context.Context) error {
 	} {
 		c.Say("packages: compiling %s", p.name)
 		var seconds figures
+
 		for _, dir := range p.dirs {
 			if _, err := processorTime(ctx, dir, []string{"build", "."}); err != nil {
 				return err
 			}
 		}
+
 		err := c.inTurns(buildTurns, func(which int) error {
 			took, err := c.recompile(ctx, p.dirs[which], p.name)
 			seconds[which] = append(seconds[which], took)
@@ -82,20 +88,24 @@ func (c *comparison) packages(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		section.Rows = append(section.Rows, seconds.row(p.name))
 		c.AtMost("compile "+p.name+" / "+release, seconds.ratio(), packageBar)
 	}
+
 	return nil
 }
 
 // recompile builds a package with one more file, which the build cache has not seen.
 func (c *comparison) recompile(ctx context.Context, dir, pkg string) (seconds float64, _ error) {
-	file, overlay := filepath.Join(c.work, "unseen.go"), filepath.Join(c.work, "overlay.json")
+	file := filepath.Join(c.work, "unseen.go")
+	overlay := filepath.Join(c.work, "overlay.json")
 	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(dir, "unseen.go"): file}})
 	source := fmt.Appendf(nil, "package %s\n\nconst _ = %d\n", pkg, time.Now().UnixNano())
 	if err := errors.Join(err, os.WriteFile(file, source, 0o644), os.WriteFile(overlay, replace, 0o644)); err != nil {
 		return 0, err
 	}
+
 	return processorTime(ctx, dir, []string{"build", "-overlay", overlay, "."})
 }
 
@@ -105,6 +115,7 @@ func (c *comparison) edit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	steps := [][]string{{"generate", "."}, {"build", "-o", "server.bin", "./server"}}
 	for _, dir := range dirs {
 		c.Say("edit: building %s", dir)
@@ -112,23 +123,28 @@ func (c *comparison) edit(ctx context.Context) error {
 			return err
 		}
 	}
+
 	c.Say("edit: adding fields")
 	var seconds, clock figures
 	err = c.inTurns(buildTurns, func(which int) error {
 		if err := addField(filepath.Join(dirs[which], "expenses.go"), "type Expense struct {\n"); err != nil {
 			return err
 		}
+
 		began := time.Now()
 		took, err := processorTime(ctx, dirs[which], steps...)
 		seconds[which], clock[which] = append(seconds[which], took), append(clock[which], time.Since(began).Seconds())
+
 		return err
 	})
 	if err != nil {
 		return err
 	}
+
 	section := c.section("Seconds from a new field in trips to a linked server", "Both run go generate and go build, with the same flags.")
 	section.Rows = append(section.Rows, seconds.row("processor time"), clock.row("by the clock"))
 	c.AtMost("edit, generate and build / "+release, seconds.ratio(), editBar)
+
 	return nil
 }
 
@@ -141,6 +157,7 @@ func addField(file, head string) error {
 	if !bytes.Contains(source, []byte(head)) {
 		return fmt.Errorf("%s lacks %q", file, head)
 	}
+
 	with := fmt.Appendf(nil, "%s\tField%d string\n", head, time.Now().UnixNano())
 	return os.WriteFile(file, bytes.Replace(source, []byte(head), with, 1), 0o644)
 }

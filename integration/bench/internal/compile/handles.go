@@ -30,6 +30,7 @@ func (c *comparison) handles(ctx context.Context) error {
 			return err
 		}
 	}
+
 	c.Say("handles: measuring")
 	var names []string
 	measured := map[string]*figures{}
@@ -38,22 +39,28 @@ func (c *comparison) handles(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for line := range strings.Lines(said.Output) {
 			name, text, _ := strings.Cut(strings.TrimSpace(line), "\t")
 			figure, err := strconv.ParseFloat(text, 64)
 			if err != nil {
 				return fmt.Errorf("the program has printed %q", line)
 			}
+
 			if measured[name] == nil {
-				names, measured[name] = append(names, name), new(figures)
+				names = append(names, name)
+				measured[name] = new(figures)
 			}
+
 			measured[name][which] = append(measured[name][which], figure)
 		}
+
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
 	section := c.section("Nanoseconds, or bytes, for each of 10,000 structs of two strings and an integer",
 		"Variables are on one silo in memory. A change removes an element or adds it. It passes a feed and a flow.Network, or the bare operators.")
 	for _, name := range names {
@@ -67,5 +74,6 @@ func (c *comparison) handles(ctx context.Context) error {
 			c.AtLeast("speed of "+name+" / "+release, 1/ratio, speedBar)
 		}
 	}
+
 	return nil
 }

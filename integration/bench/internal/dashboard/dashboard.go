@@ -40,16 +40,21 @@ func (r *run) start(ctx context.Context, name string, l silo.Live) (*silo.Silo, 
 	if err == nil {
 		r.Cleanup(func() { _ = s.Stop(context.Background()) })
 	}
+
 	return s, err
 }
 
 // serve passes a request to a handler without a connection, whose cost would hide that of the handler.
 func serve(h http.Handler, method, url, body string) error {
-	w, q := httptest.NewRecorder(), httptest.NewRequest(method, url, strings.NewReader(body))
+	w := httptest.NewRecorder()
+	q := httptest.NewRequest(method, url, strings.NewReader(body))
 	q.RemoteAddr = "127.0.0.1:50000"
-	if h.ServeHTTP(w, q); w.Code != http.StatusOK {
+	h.ServeHTTP(w, q)
+
+	if w.Code != http.StatusOK {
 		return fmt.Errorf("%s: status %d: %s", url, w.Code, w.Body)
 	}
+
 	return nil
 }
 
@@ -64,6 +69,7 @@ func inParallel(n, goroutines int, do func(i int) error) error {
 			return err
 		})
 	}
+
 	return all.Wait()
 }
 
@@ -76,10 +82,12 @@ func (r *run) compare(ctx context.Context, n, goroutines int, both [2]func(i int
 			return report.Timed(n, func() { failed = cmp.Or(failed, inParallel(n, goroutines, do)) })
 		}
 	}
+
 	costs, err := report.Alternate(ctx, report.Plan(r.Run, 21, 3), rival(both[0]), rival(both[1]))
 	if err := cmp.Or(err, failed); err != nil {
 		return 0, err
 	}
+
 	return report.Ratio(costs[1], costs[0], report.Time), nil
 }
 
@@ -90,6 +98,7 @@ func (r *run) page(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		r.Say("storing %d states", states)
 		if err := inParallel(states, 256, func(i int) error {
 			_, err := helpdesk.GetCustomer(s, fmt.Sprint(i)).Credit(ctx, 1)
@@ -97,15 +106,18 @@ func (r *run) page(ctx context.Context) error {
 		}); err != nil {
 			return err
 		}
+
 		page := s.Handler()
 		both[at] = func(int) error {
 			return serve(page, "GET", "http://localhost/live/api/rows?kind=Customer&state=balance", "")
 		}
 	}
+
 	ratio, err := r.compare(ctx, 20, 1, both)
 	if err == nil {
 		r.AtMost("the first page of 10⁵ states ÷ that of 10³", ratio, 2)
 	}
+
 	return err
 }
 
@@ -116,12 +128,15 @@ func (r *run) log(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		api := s.API(func(*http.Request) (string, error) { return "ada", nil }, silo.APIConfig{Serve: []string{"helpdesk.Customer"}})
 		both[at] = func(int) error { return serve(api, "POST", "/grains/helpdesk.Customer/ada/Name", "{}") }
 	}
+
 	ratio, err := r.compare(ctx, 4000, 20, both)
 	if err == nil {
 		r.AtLeast("HTTP calls per second with the request log ÷ without", 1/ratio, 0.9)
 	}
+
 	return err
 }

@@ -54,12 +54,15 @@ func (d *Injector) hold(count *tally, next func() func()) {
 	if err != nil {
 		return // the caller closes its end, so the process fails
 	}
+
 	timer := os.NewFile(uintptr(fd), "timer")
 	defer timer.Close()
+
 	type held struct {
 		since   time.Time
 		release func()
 	}
+
 	line := make(chan held, mostHeld)
 	go func() {
 		defer close(line)
@@ -67,6 +70,7 @@ func (d *Injector) hold(count *tally, next func() func()) {
 			line <- held{time.Now(), release}
 		}
 	}()
+
 	var ticks [8]byte
 	for h := range line {
 		for left := d.by - time.Since(h.since); left > 0; left = d.by - time.Since(h.since) {
@@ -74,6 +78,7 @@ func (d *Injector) hold(count *tally, next func() func()) {
 				_, _ = timer.Read(ticks[:]) // the clock decides
 			}
 		}
+
 		count.n.Add(1)
 		count.sum.Add(int64(time.Since(h.since)))
 		h.release()

@@ -57,10 +57,11 @@ func socketOf(from, to int) string {
 			return "socket:[" + f[inode] + "]"
 		}
 	}
+
 	return ""
 }
 
-// holds says whether a process has a socket open.
+// holds reports whether a process has a socket open.
 func holds(pid int, socket string) bool {
 	open, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
 	return slices.ContainsFunc(open, func(fd string) bool {

@@ -27,6 +27,7 @@ func (d *Injector) relay(from, to int, near func(caller int) bool) error {
 	if err != nil {
 		return err
 	}
+
 	context.AfterFunc(d.life, func() { _ = l.Close() })
 	d.tasks.Go(func() {
 		for {
@@ -34,22 +35,25 @@ func (d *Injector) relay(from, to int, near func(caller int) bool) error {
 			if err != nil {
 				return
 			}
+
 			out, err := net.DialTCP("tcp", nil, loopback(to))
 			if err != nil {
 				_ = in.Close()
 				continue
 			}
+
 			atOnce := near(in.RemoteAddr().(*net.TCPAddr).Port)
 			d.tasks.Go(func() { d.pass(out, in, atOnce) })
 			d.tasks.Go(func() { d.pass(in, out, atOnce) })
 		}
 	})
+
 	return nil
 }
 
 func loopback(port int) *net.TCPAddr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port} }
 
-// isOwn says whether this process has a socket from one port to the other.
+// isOwn reports whether this process has a socket from one port to the other.
 func isOwn(from, to int) bool {
 	port := func(addr unix.Sockaddr, _ error) int {
 		if in, ok := addr.(*unix.SockaddrInet4); ok {
@@ -57,6 +61,7 @@ func isOwn(from, to int) bool {
 		}
 		return 0
 	}
+
 	open, _ := os.ReadDir("/proc/self/fd") // without it, all are delayed
 	return slices.ContainsFunc(open, func(e os.DirEntry) bool {
 		fd, err := strconv.Atoi(e.Name())
@@ -68,16 +73,19 @@ func isOwn(from, to int) bool {
 func (d *Injector) pass(to, from net.Conn, atOnce bool) {
 	defer to.Close()
 	defer context.AfterFunc(d.life, func() { _ = to.Close() })()
+
 	if atOnce {
 		_, _ = io.Copy(to, from)
 		return
 	}
+
 	buffer := make([]byte, 64<<10)
 	d.hold(&d.messages, func() func() {
 		n, err := from.Read(buffer)
 		if err != nil {
 			return nil
 		}
+
 		message := bytes.Clone(buffer[:n])
 		return func() { _, _ = to.Write(message) }
 	})

@@ -25,9 +25,11 @@ func (d *Injector) Syncs(start func() error) error {
 			done <- fmt.Errorf("installing the filter that delays syncs: %w", err)
 			return
 		}
+
 		d.tasks.Go(func() { d.answer(os.NewFile(fd, "syncs")) })
 		done <- start()
 	}()
+
 	return <-done
 }
 
@@ -40,15 +42,18 @@ func filterSyncs() (fd uintptr, err error) {
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF},
 	}
+
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, err
 	}
+
 	const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV // a signal does not restart the delay
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program)))
 	if errno != 0 {
 		return 0, errno
 	}
+
 	return fd, unix.SetNonblock(int(fd), true)
 }
 
@@ -69,15 +74,18 @@ type (
 func (d *Injector) answer(questions *os.File) {
 	defer questions.Close()
 	defer context.AfterFunc(d.life, func() { _ = questions.Close() })()
+
 	raw, err := questions.SyscallConn()
 	if err != nil {
 		return
 	}
+
 	d.hold(&d.syncs, func() func() {
 		var q question
 		if raw.Read(q.receive) != nil {
 			return nil
 		}
+
 		return func() {
 			p := permission{id: q.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 			_ = raw.Control(func(fd uintptr) { ioctl(fd, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&p)) }) // the process may have ended

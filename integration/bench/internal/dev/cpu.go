@@ -73,22 +73,29 @@ func (c *comparison) measure(ctx context.Context, name, martinelli string) (*cos
 	if _, err := child.Run(ctx, c.released, "go", "run", "./codegen/martinelli", "new", app); err != nil {
 		return nil, err
 	}
+
 	for _, args := range [][]string{{"mod", "edit", "-replace", "github.com/martinelli-go/martinelli=" + martinelli}, {"mod", "tidy"}} {
 		if _, err := child.Run(ctx, app, "go", args...); err != nil {
 			return nil, err
 		}
 	}
+
 	var cost costs
 	var err error
-	if cost.method, cost.answer, err = c.addMethods(ctx, app); err != nil {
+	cost.method, cost.answer, err = c.addMethods(ctx, app)
+	if err != nil {
 		return nil, err
 	}
-	if cost.build, err = c.buildTwice(ctx, app); err != nil {
+
+	cost.build, err = c.buildTwice(ctx, app)
+	if err != nil {
 		return nil, err
 	}
+
 	c.Figure(name+": a new method under dev, CPU s", cost.method)
 	c.Figure(name+": from saving it to its answer, s (goal: 2)", cost.answer)
 	c.Figure(name+": a second build, CPU s", cost.build)
+
 	return &cost, nil
 }
 
@@ -99,10 +106,12 @@ func (c *comparison) addMethods(ctx context.Context, app string) (cpu, answer fl
 		return 0, 0, err
 	}
 	defer d.stop()
+
 	before, err := awaitRest(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
+
 	var cpus, answers []float64
 	for range report.Plan(c.Run, 3, 1) {
 		began := time.Now()
@@ -113,14 +122,18 @@ func (c *comparison) addMethods(ctx context.Context, app string) (cpu, answer fl
 		if err := d.await(ctx, method, "from "+method); err != nil {
 			return 0, 0, err
 		}
+
 		answers = append(answers, time.Since(began).Seconds())
 		after, err := awaitRest(ctx)
 		if err != nil {
 			return 0, 0, err
 		}
+
 		c.Say("a new method took %v of CPU time", after-before)
-		cpus, before = append(cpus, (after-before).Seconds()), after
+		cpus = append(cpus, (after - before).Seconds())
+		before = after
 	}
+
 	return stats.Median(cpus), stats.Median(answers), nil
 }
 
@@ -129,8 +142,12 @@ func addMethod(app, name string) error {
 	signature := name + "(ctx context.Context) (string, error)"
 	implementation := fmt.Sprintf("func (j *janitor) %s { return %q, nil }\n\n", signature, "from "+name)
 	return errors.Join(
-		insert(filepath.Join(app, "list", "list.go"), map[string]string{"\t// Sweep removes": "\t" + signature + "\n", "func (j *janitor) Sweep": implementation}),
-		insert(filepath.Join(app, "list", "rules.go"), map[string]string{"rules.Call(GetJanitor, Janitor.Sweep": "rules.Call(GetJanitor, Janitor." + name + ", member), "}),
+		insert(filepath.Join(app, "list", "list.go"), map[string]string{
+			"\t// Sweep removes":      "\t" + signature + "\n",
+			"func (j *janitor) Sweep": implementation,
+		}),
+		insert(filepath.Join(app, "list", "rules.go"),
+			map[string]string{"rules.Call(GetJanitor, Janitor.Sweep": "rules.Call(GetJanitor, Janitor." + name + ", member), "}),
 	)
 }
 
@@ -140,6 +157,7 @@ func insert(file string, additions map[string]string) error {
 	if err != nil {
 		return err
 	}
+
 	text := string(content)
 	for place, addition := range additions {
 		if !strings.Contains(text, place) {
@@ -147,6 +165,7 @@ func insert(file string, additions map[string]string) error {
 		}
 		text = strings.Replace(text, place, addition+place, 1)
 	}
+
 	return os.WriteFile(file, []byte(text), 0o644)
 }
 
@@ -159,14 +178,17 @@ func (c *comparison) buildTwice(ctx context.Context, app string) (float64, error
 		}
 		return awaitRest(ctx)
 	}
+
 	before, err := build()
 	if err != nil {
 		return 0, err
 	}
+
 	line := fmt.Sprintf("\tfmt.Println(%d)\n", time.Now().UnixNano())
 	if err := insert(filepath.Join(app, "list", "list.go"), map[string]string{"\tdone, err := Done.On(j)": line}); err != nil {
 		return 0, err
 	}
+
 	after, err := build()
 	return (after - before).Seconds(), err
 }
@@ -177,16 +199,19 @@ func awaitRest(ctx context.Context) (time.Duration, error) {
 	const idle = 50 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
+
 	for last := descendants(); ; {
 		select {
 		case <-ctx.Done():
 			return 0, fmt.Errorf("the processes have not come to rest: %w", ctx.Err())
 		case <-time.After(time.Second):
 		}
+
 		now := descendants()
 		if now.count == last.count && (now.cpu-last.cpu).Abs() <= idle {
 			return now.cpu, nil
 		}
+
 		last = now
 	}
 }

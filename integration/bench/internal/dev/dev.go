@@ -31,22 +31,27 @@ func measure(ctx context.Context, r *report.Run) error {
 	if err != nil {
 		return err
 	}
+
 	work, err := os.MkdirTemp("", "bench-dev")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
-	bare, watched := filepath.Join(work, "bare"), filepath.Join(work, "watched")
+
+	bare := filepath.Join(work, "bare")
+	watched := filepath.Join(work, "watched")
 	for _, dir := range []string{bare, watched} {
 		if _, err := child.Run(ctx, root, "go", "run", "./codegen/martinelli", "new", dir); err != nil {
 			return err
 		}
 	}
+
 	d, err := startDev(ctx, watched, r.Progress)
 	if err != nil {
 		return err
 	}
 	defer d.stop()
+
 	var byHand, byDev []float64
 	for range 1 + report.Plan(r, 9, 2) {
 		hand, handErr := timeEdit(bare, func(string) error { return build(ctx, bare) })
@@ -54,12 +59,16 @@ func measure(ctx context.Context, r *report.Run) error {
 		if err := errors.Join(handErr, devErr); err != nil {
 			return err
 		}
-		byHand, byDev = append(byHand, hand), append(byDev, dev)
+
+		byHand = append(byHand, hand)
+		byDev = append(byDev, dev)
 	}
+
 	hand, dev := stats.Median(byHand[1:]), stats.Median(byDev[1:]) // the first round fills the caches
 	r.Figure("go generate and go build of a changed method, s", hand)
 	r.Figure("dev, from saving it to its new answer, s", dev)
 	r.AtMost("dev less one second, over go generate and go build", (dev-1)/hand, 1.3)
+
 	return nil
 }
 
@@ -67,15 +76,18 @@ var sweepsAnswer = regexp.MustCompile(`Swept [\w ]+:`)
 
 // timeEdit gives the method an answer that no build has had, and returns the seconds until then has returned.
 func timeEdit(dir string, then func(answer string) error) (float64, error) {
-	file, answer := filepath.Join(dir, "list", "list.go"), fmt.Sprintf("Swept %d:", time.Now().UnixNano())
+	file := filepath.Join(dir, "list", "list.go")
+	answer := fmt.Sprintf("Swept %d:", time.Now().UnixNano())
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return 0, err
 	}
+
 	began := time.Now()
 	if err := os.WriteFile(file, sweepsAnswer.ReplaceAll(text, []byte(answer)), 0o644); err != nil {
 		return 0, err
 	}
+
 	err = then(answer)
 	return time.Since(began).Seconds(), err
 }

@@ -28,7 +28,8 @@ var livePage = regexp.MustCompile(`(http://\S+)/_dev/live/`)
 // startDev returns when dev has built everything, the offline node too.
 func startDev(ctx context.Context, dir string, progress io.Writer) (*dev, error) {
 	d := &dev{cmd: exec.CommandContext(ctx, "go", "tool", "martinelli", "dev", "--http", "127.0.0.1:0")}
-	d.cmd.Dir, d.cmd.Stderr = dir, progress
+	d.cmd.Dir = dir
+	d.cmd.Stderr = progress
 	output, err := d.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -36,6 +37,7 @@ func startDev(ctx context.Context, dir string, progress io.Writer) (*dev, error)
 	if err := d.cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	isReady := false
 	for lines := bufio.NewScanner(io.TeeReader(output, progress)); !(isReady && d.url != "") && lines.Scan(); {
 		if match := livePage.FindStringSubmatch(lines.Text()); match != nil {
@@ -43,11 +45,14 @@ func startDev(ctx context.Context, dir string, progress io.Writer) (*dev, error)
 		}
 		isReady = isReady || strings.Contains(lines.Text(), "the offline node is ready")
 	}
+
 	go io.Copy(io.Discard, output)
-	if d.token, err = d.ask(ctx, http.MethodGet, "/_dev/token?name=ada"); err != nil {
+	d.token, err = d.ask(ctx, http.MethodGet, "/_dev/token?name=ada")
+	if err != nil {
 		d.stop()
 		return nil, errors.Join(errors.New("dev has not started"), err)
 	}
+
 	return d, nil
 }
 
@@ -60,11 +65,13 @@ func (d *dev) stop() {
 func (d *dev) await(ctx context.Context, method, answer string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
+
 	for {
 		got, err := d.ask(ctx, http.MethodPost, "/api/grains/list.Janitor/main/"+method)
 		if strings.Contains(got, answer) {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("the method still answers %q: %w", got, errors.Join(err, ctx.Err()))
@@ -78,12 +85,14 @@ func (d *dev) ask(ctx context.Context, method, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	request.Header.Set("Authorization", "Bearer "+d.token)
 	answer, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err
 	}
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	return string(text), err
 }

@@ -42,17 +42,21 @@ func (b *bench) away(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+
 			b.silos.Kill()
 			b.silos = fresh
 		}
+
 		first, second, err := b.leaveAndReturn(ctx, c.name, c.filling)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
+
 		s.Rows = append(s.Rows, report.Row{c.name, second.received, second.sent, report.Nanos(float64(second.took)), first.received})
 		b.AtMost("away, "+c.name+": bytes received ÷ bytes changed", float64(second.received)/float64(changed), 3)
 		b.Figure("away, "+c.name+": bytes sent", float64(second.sent))
 	}
+
 	return nil
 }
 
@@ -61,23 +65,29 @@ func (b *bench) leaveAndReturn(ctx context.Context, name string, f filling) (fir
 	if err := b.silos.fill(ctx, f); err != nil {
 		return first, second, err
 	}
+
 	want := f.contents()
 	if err := b.silos.await(ctx, want); err != nil {
 		return first, second, err
 	}
+
 	b.Say("%s: the device fetches all", name)
-	if first, err = b.visit(ctx, name, want); err != nil {
+	first, err = b.visit(ctx, name, want)
+	if err != nil {
 		return first, second, err
 	}
+
 	for i, e := range f.edits(b.plan.away.changes) {
 		want.apply(e)
 		if _, err := ask(ctx, b.silos.Silos[i%len(b.silos.Silos)], siloRequest{Edit: &e}); err != nil {
 			return first, second, err
 		}
 	}
+
 	if err := b.silos.await(ctx, want); err != nil {
 		return first, second, err
 	}
+
 	b.Say("%s: the device returns", name)
 	second, err = b.visit(ctx, name, want)
 	return first, second, err
@@ -89,17 +99,22 @@ func (f filling) edits(n int) (all []edit) {
 	total := f.Keys * f.Each
 	for i := range n {
 		at := (2*i + 1) * total / (2 * n)
-		e, old, fresh := edit{Shape: f.Shape, Key: at / f.Each}, element(at), element(total+i)
+		e := edit{Shape: f.Shape, Key: at / f.Each}
+		old := element(at)
+		fresh := element(total + i)
 		switch {
 		case i%2 == 0:
 			e.Remove = []string{old}
 		case f.Shape == inMaps && i%4 == 1:
-			e.Remove, e.Add = []string{old}, []string{old[:keySize] + fresh[keySize:]}
+			e.Remove = []string{old}
+			e.Add = []string{old[:keySize] + fresh[keySize:]}
 		default:
 			e.Add = []string{fresh}
 		}
+
 		all = append(all, e)
 	}
+
 	return all
 }
 
@@ -117,12 +132,14 @@ func (b *bench) visit(ctx context.Context, user string, want contents) (v visit,
 		return v, err
 	}
 	defer func() { err = errors.Join(err, n.Close()) }()
+
 	if err := n.Hold(ctx, want.handles(n)...); err != nil {
 		return v, err
 	}
 	if err := want.await(ctx, n); err != nil {
 		return v, err
 	}
+
 	v.took = time.Since(began)
 	for v.received != net.received.Load() {
 		v.received = net.received.Load()
@@ -130,6 +147,7 @@ func (b *bench) visit(ctx context.Context, user string, want contents) (v visit,
 			return v, err
 		}
 	}
+
 	v.sent = net.sent.Load()
 	return v, nil
 }

@@ -32,29 +32,36 @@ func (b *bench) back(ctx context.Context) (err error) {
 	if err := b.silos.fill(ctx, f); err != nil {
 		return err
 	}
+
 	n, net, err := b.open(ctx, "alice")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close()) }()
+
 	want := f.contents()
 	if err := want.await(ctx, n); err != nil {
 		return err
 	}
 
 	// Every third change of a set removes its oldest element.
-	held, next := make([][]string, f.Keys), f.Keys*f.Each
+	held := make([][]string, f.Keys)
+	next := f.Keys * f.Each
+
 	for key := range held {
 		held[key] = elements(key*f.Each, (key+1)*f.Each)
 	}
+
 	change := func(i int) edit {
 		e := edit{Shape: inSets, Key: i % f.Keys}
 		if i/f.Keys%3 == 2 {
 			e.Remove, held[e.Key] = held[e.Key][:1], held[e.Key][1:]
 		} else {
-			e.Add, next = []string{element(next)}, next+1
+			e.Add = []string{element(next)}
+			next = next + 1
 			held[e.Key] = append(held[e.Key], e.Add...)
 		}
+
 		want.apply(e)
 		return e
 	}
@@ -66,31 +73,37 @@ func (b *bench) back(ctx context.Context) (err error) {
 		if err := net.takeOffline(ctx, n); err != nil {
 			return err
 		}
+
 		until := time.Now().Add(p.outage + rand.N(p.outage/2))
 		for i := range p.changes {
 			if err := change(i).write(ctx, n); err != nil {
 				return err
 			}
 		}
+
 		if pending := n.Status().Pending; pending != p.changes {
 			return fmt.Errorf("%d changes wait, of %d that were made offline", pending, p.changes)
 		}
 		if err := backoff.Wait(ctx, time.Until(until)); err != nil {
 			return err
 		}
+
 		began := time.Now()
 		net.mend()
 		if err := b.silos.await(ctx, want); err != nil {
 			return err
 		}
+
 		took, pause := time.Since(began), net.lastDial().Sub(began)
 		if err := rig.Flush(ctx, n); err != nil {
 			return err
 		}
+
 		b.Say("round %d of %d: %v", round+1, p.rounds, took.Round(time.Millisecond))
 		times = append(times, took.Seconds())
 		s.Rows = append(s.Rows, report.Row{round + 1, report.Nanos(float64(pause)), report.Nanos(float64(took - pause)), report.Nanos(float64(took))})
 	}
+
 	b.Beside(report.Fsync(b.Dir), fmt.Sprintf("%d offline changes are at all silos, median", p.changes), stats.Median(times)*1e9, 6700)
 	b.Beside(report.Fsync(b.Dir), fmt.Sprintf("%d offline changes are at all silos, worst round", p.changes), slices.Max(times)*1e9, 6700)
 	return nil

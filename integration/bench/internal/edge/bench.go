@@ -75,10 +75,13 @@ func (b *bench) part(name string, measure func(context.Context) error) report.Pa
 	return report.Part{Name: name, Measure: func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, partTime)
 		defer cancel()
-		if b.silos, err = startSilos(ctx, b.Dir); err != nil {
+
+		b.silos, err = startSilos(ctx, b.Dir)
+		if err != nil {
 			return err
 		}
 		defer func() { b.silos.Kill() }() // the part may replace them
+
 		return measure(ctx)
 	}}
 }

@@ -43,13 +43,16 @@ func TestEveryBarIsMeasured(t *testing.T) {
 	for i, p := range Benchmark.Parts(new(report.Run)) {
 		t.Run(p.Name, func(t *testing.T) {
 			t.Parallel()
+
 			if p.Name == "page" {
 				browser.Need(t)
 			}
+
 			r := &report.Run{Short: true, Results: t.TempDir(), Progress: io.Discard}
 			r.Measure(t.Context(), Benchmark.Parts(r)[i])
 			require.Empty(t, r.Failures)
 			require.Len(t, r.Bars, bars[p.Name])
+
 			for _, b := range r.Bars {
 				require.True(t, b.OK || p.Name != "lost", "%+v", b) // the others depend on the machine or on the size
 			}

@@ -62,6 +62,7 @@ func (s shape) handle(p variable.Place, key int) edge.Holdable {
 	case inView:
 		return dataflow.On(p, things.Passed)
 	}
+
 	return things.Sets.At(p, int64(key))
 }
 
@@ -72,6 +73,7 @@ func (s shape) read(ctx context.Context, p variable.Place, key int) (iter.Seq[st
 	case inView:
 		return dataflow.On(p, things.Passed).All(ctx)
 	}
+
 	entries, err := things.Maps.At(p, int64(key)).All(ctx)
 	return func(yield func(string) bool) {
 		for k, v := range entries {
@@ -96,14 +98,17 @@ func (e edit) write(ctx context.Context, p variable.Place) error {
 	case inView:
 		return things.Source.On(p).Change(ctx, e.Add, e.Remove)
 	}
+
 	// This is the operation of the handle's Set and Remove. Set takes one entry, and a million writes would take minutes.
 	var op crdt.RegisterMapOp[string, string]
 	for _, removed := range e.Remove {
 		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: removed[:keySize]})
 	}
+
 	for _, added := range e.Add {
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: added[:keySize], Value: added[keySize:]})
 	}
+
 	text := wire.StringCodec[string]()
 	return wire.Of(p).Mutate(ctx, e.Shape.handle(p, e.Key).ID(), crdt.AppendRegisterMapOp(nil, op, text, text))
 }
@@ -118,11 +123,13 @@ func (f filling) write(ctx context.Context, p variable.Place) error {
 	const writers = 4
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(writers)
+
 	for key := range f.Keys {
 		for i, end := key*f.Each, (key+1)*f.Each; i < end && ctx.Err() == nil; i += batch {
 			g.Go(func() error { return edit{Shape: f.Shape, Key: key, Add: elements(i, min(i+batch, end))}.write(ctx, p) })
 		}
 	}
+
 	return g.Wait()
 }
 
@@ -151,6 +158,7 @@ func (c contents) apply(e edit) {
 	for _, added := range e.Add {
 		c.Sums[e.Key] += hash(added)
 	}
+
 	for _, removed := range e.Remove {
 		c.Sums[e.Key] -= hash(removed)
 	}
@@ -171,16 +179,19 @@ func (c contents) await(ctx context.Context, p variable.Place) error {
 		if err != nil {
 			return err
 		}
+
 		var sum uint64
 		for e := range all {
 			sum += hash(e)
 		}
+
 		if sum == c.Sums[key] {
 			key++
 		} else if err := backoff.Wait(ctx, max(2*time.Millisecond, time.Since(began))); err != nil {
 			return fmt.Errorf("key %d of the %s does not show what was written: %w", key, c.Shape, err)
 		}
 	}
+
 	return nil
 }
 

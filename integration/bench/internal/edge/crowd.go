@@ -52,10 +52,13 @@ func (b *bench) crowd(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.client.Close()) }()
-	if c.devices, err = child.SpawnRole(ctx, roleDevices, b.silos.url(0), b.silos.roots); err != nil {
+
+	c.devices, err = child.SpawnRole(ctx, roleDevices, b.silos.url(0), b.silos.roots)
+	if err != nil {
 		return err
 	}
 	defer c.devices.Kill()
+
 	return c.measure(ctx)
 }
 
@@ -66,9 +69,11 @@ func (c *crowd) measure(ctx context.Context) error {
 			return err
 		}
 	}
+
 	var empty, quiet, loaded, busy latencies
 	var seldomWrites, oftenWrites int64
 	type step = func() error
+
 	steps := []step{
 		func() error { return c.calls(ctx, &empty) },
 		func() error { return c.measureEmpty(ctx) },
@@ -78,6 +83,7 @@ func (c *crowd) measure(ctx context.Context) error {
 		},
 		func() error { return c.measureMemory(ctx, "when they have written their sets") },
 	}
+
 	for round := 1; round <= p.rounds; round++ {
 		steps = append(steps,
 			func() error {
@@ -91,6 +97,7 @@ func (c *crowd) measure(ctx context.Context) error {
 			func() error { return c.measureMemory(ctx, fmt.Sprintf("after round %d", round)) },
 		)
 	}
+
 	for _, do := range steps {
 		if err := do(); err != nil {
 			return err
@@ -104,10 +111,12 @@ func (c *crowd) measure(ctx context.Context) error {
 		loaded.row(fmt.Sprintf("all online, each writes once a minute (%d writes)", seldomWrites)),
 		busy.row(fmt.Sprintf("all online, each writes every %v (%d writes)", often, oftenWrites)),
 	}
+
 	name := fmt.Sprintf("%d devices: ", p.devices)
 	c.reportMemory(name)
 	c.AtMost(name+"p99 of calls ÷ quiet, a write a minute each", loaded.p99Over(&quiet), 2)
 	c.Figure(name+"p99 of calls ÷ quiet, a write every 5 s each", busy.p99Over(&quiet))
+
 	return nil
 }
 
@@ -127,6 +136,7 @@ func (c *crowd) callsBesideWrites(ctx context.Context, l *latencies, every time.
 		*writes += n
 		return err
 	})
+
 	g.Go(func() error { return c.calls(ctx, l) })
 	return g.Wait()
 }
@@ -138,21 +148,26 @@ func (c *crowd) calls(ctx context.Context, l *latencies) error {
 	g, ctx := errgroup.WithContext(ctx)
 	tick := time.NewTicker(callEvery)
 	defer tick.Stop()
+
 	for i, end := int64(0), time.Now().Add(c.plan.crowd.window); i == 0 || ctx.Err() == nil && time.Now().Before(end); i++ {
 		<-tick.C
 		g.Go(func() error {
 			began := time.Now()
 			_, err := things.GetTill(c.client, i%tills).Echo(ctx, i)
 			took := time.Since(began)
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			times = append(times, float64(took))
 			return err
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		return fmt.Errorf("call a grain: %w", err)
 	}
+
 	l.add(times)
 	return nil
 }

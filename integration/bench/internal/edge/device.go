@@ -31,9 +31,11 @@ func (b *bench) open(ctx context.Context, user string) (*edge.Node, *network, er
 	if err != nil {
 		return nil, nil, err
 	}
+
 	c := deviceConfig(user, b.silos.url(0), net.dial)
 	c.Dir = filepath.Join(b.Dir, user)
 	n, err := edge.Open(ctx, c)
+
 	return n, net, err
 }
 
@@ -43,23 +45,27 @@ func (b *bench) device(ctx context.Context) (err error) {
 	if err := b.silos.fill(ctx, f); err != nil {
 		return err
 	}
+
 	n, net, err := b.open(ctx, "alice")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close()) }()
+
 	if err := f.contents().await(ctx, n); err != nil {
 		return err
 	}
 	if err := b.reads(ctx, n, net); err != nil {
 		return err
 	}
+
 	return b.writes(ctx, n, net)
 }
 
 func (b *bench) reads(ctx context.Context, n *edge.Node, net *network) error {
 	p := b.plan.device
-	set, counter := things.Sets.At(n, 0), things.Counters.At(n, 0)
+	set := things.Sets.At(n, 0)
+	counter := things.Counters.At(n, 0)
 	probes := elements(p.elements/2, p.elements/2+p.elements) // half of them are in the set
 	s := b.Section(fmt.Sprintf("reads on a device; the set has %d elements", p.elements), latencyColumns)
 	measure := func(while string) error {
@@ -67,15 +73,23 @@ func (b *bench) reads(ctx context.Context, n *edge.Node, net *network) error {
 		var contains, value latencies
 		for range p.rounds {
 			if err := errors.Join(
-				contains.time(p.reads, func(i int) error { _, err := set.Contains(ctx, probes[i%len(probes)]); return err }),
-				value.time(p.reads, func(int) error { _, err := counter.Value(ctx); return err }),
+				contains.time(p.reads, func(i int) error {
+					_, err := set.Contains(ctx, probes[i%len(probes)])
+					return err
+				}),
+				value.time(p.reads, func(int) error {
+					_, err := counter.Value(ctx)
+					return err
+				}),
 			); err != nil {
 				return err
 			}
 		}
+
 		s.Rows = append(s.Rows, contains.row("Contains, "+while), value.row("Value of a counter, "+while))
 		b.Beside(report.Inserts(2), "Contains, "+while+", p99", contains.p99(), 4.3)
 		b.Beside(report.Inserts(2), "Value of a counter, "+while+", p99", value.p99(), 4.3)
+
 		return nil
 	}
 
@@ -91,15 +105,18 @@ func (b *bench) reads(ctx context.Context, n *edge.Node, net *network) error {
 	if err := net.takeOffline(ctx, n); err != nil {
 		return err
 	}
+
 	for i := range p.pending {
 		change := edit{Shape: inSets, Add: []string{element(p.elements + i)}}
 		if i%2 == 1 {
 			change = edit{Shape: inSets, Remove: []string{element(p.elements - i)}}
 		}
+
 		if err := errors.Join(change.write(ctx, n), counter.Add(ctx, 1)); err != nil {
 			return err
 		}
 	}
+
 	return measure(fmt.Sprintf("%d changes pending", n.Status().Pending))
 }
 
@@ -114,13 +131,16 @@ func (b *bench) writes(ctx context.Context, n *edge.Node, net *network) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+
 	record := make([]byte, bareSize)
-	set, next := things.Sets.At(n, 0), 2*p.elements
+	set := things.Sets.At(n, 0)
+	next := 2 * p.elements
 	add := func(l *latencies) error {
 		fresh := elements(next, next+p.writes)
 		next += p.writes
 		return l.time(p.writes, func(i int) error { return set.Add(ctx, fresh[i]) })
 	}
+
 	var bare, offline, online latencies
 	for round := range p.rounds {
 		b.Say("writes, round %d of %d", round+1, p.rounds)
@@ -133,7 +153,10 @@ func (b *bench) writes(ctx context.Context, n *edge.Node, net *network) (err err
 				})
 			},
 			func() error { return add(&offline) },
-			func() error { net.mend(); return rig.Flush(ctx, n) },
+			func() error {
+				net.mend()
+				return rig.Flush(ctx, n)
+			},
 			func() error { return add(&online) },
 			func() error { return rig.Flush(ctx, n) },
 		} {
@@ -142,11 +165,13 @@ func (b *bench) writes(ctx context.Context, n *edge.Node, net *network) (err err
 			}
 		}
 	}
+
 	s := b.Section("writes on a device, one after the other", latencyColumns, "Online, the three silos write to the same disk.")
 	s.Rows = []report.Row{bare.row(fmt.Sprintf("bare: append %d bytes, fsync", bareSize)), offline.row("Add, offline"), online.row("Add, online")}
 	b.AtMost("a native write, offline ÷ a bare fsync, p99", offline.p99Over(&bare), 33)
 	b.AtMost("a native write, online ÷ a bare fsync, p99", online.p99Over(&bare), 33)
 	b.Figure("a bare fsync, p99, ms", bare.p99()/1e6)
 	b.Figure("a native write, offline, p99, ms", offline.p99()/1e6)
+
 	return nil
 }

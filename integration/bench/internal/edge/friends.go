@@ -35,9 +35,11 @@ type pair struct {
 func (b *bench) friends(ctx context.Context) (err error) {
 	unsigned, signed := &pair{key: 0}, &pair{key: 1}
 	defer func() { err = errors.Join(err, unsigned.close(), signed.close()) }()
+
 	if err := errors.Join(b.join(ctx, unsigned, "ada", "ada"), b.join(ctx, signed, "alice", "bob")); err != nil {
 		return err
 	}
+
 	p := b.plan.friends
 	for round := range p.rounds {
 		b.Say("round %d of %d", round+1, p.rounds)
@@ -45,11 +47,13 @@ func (b *bench) friends(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	s := b.Section("an Add on one of two devices that are offline", latencyColumns, "Ratios are the medians of the rounds' ratios of medians.")
 	s.Rows = []report.Row{
 		unsigned.written.row("unsigned, until it returns"), signed.written.row("signed, until it returns"),
 		unsigned.shown.row("unsigned, until the other shows it"), signed.shown.row("signed, until the other shows it"),
 	}
+
 	b.AtMost("a signed ÷ an unsigned change, until it returns", stats.Ratio(signed.written.medians, unsigned.written.medians), 2)
 	b.AtMost("a signed ÷ an unsigned change, until the other device shows it", stats.Ratio(signed.shown.medians, unsigned.shown.medians), 2)
 	return nil
@@ -63,24 +67,37 @@ func (b *bench) join(ctx context.Context, p *pair, writer, reader string) (err e
 		if err != nil {
 			return nil, err
 		}
+
 		networks = append(networks, net)
-		c, keep := deviceConfig(user, b.silos.url(0), net.dial), (*edge.Node).Hold
-		c.Dir, c.Listen, c.Peers = filepath.Join(b.Dir, fmt.Sprint(user, len(peers))), "127.0.0.1:0", peers
+		c := deviceConfig(user, b.silos.url(0), net.dial)
+		keep := (*edge.Node).Hold
+		c.Dir = filepath.Join(b.Dir, fmt.Sprint(user, len(peers)))
+		c.Listen = "127.0.0.1:0"
+		c.Peers = peers
+
 		if writer != reader {
-			c.Friends, keep = friends.Enable(friends.Config{}), (*edge.Node).Share
+			c.Friends = friends.Enable(friends.Config{})
+			keep = (*edge.Node).Share
 		}
+
 		n, err := edge.Open(ctx, c)
 		if err != nil {
 			return nil, err
 		}
+
 		return n, keep(n, ctx, things.Sets.At(n, p.key))
 	}
-	if p.writer, err = open(writer); err != nil {
+
+	p.writer, err = open(writer)
+	if err != nil {
 		return err
 	}
-	if p.reader, err = open(reader, p.writer.Addr()); err != nil {
+
+	p.reader, err = open(reader, p.writer.Addr())
+	if err != nil {
 		return err
 	}
+
 	return errors.Join(p.await(ctx), networks[0].takeOffline(ctx, p.writer), networks[1].takeOffline(ctx, p.reader))
 }
 
@@ -91,6 +108,7 @@ func (p *pair) await(ctx context.Context) error {
 			break
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -101,15 +119,19 @@ func (p *pair) round(ctx context.Context, writes int) error {
 		if err := things.Sets.At(p.writer, p.key).Add(ctx, fresh); err != nil {
 			return err
 		}
-		written, p.made = append(written, float64(time.Since(began))), p.made+1
+
+		written = append(written, float64(time.Since(began)))
+		p.made = p.made + 1
 		if err := p.await(ctx); err != nil {
 			return err
 		}
 		if has, err := things.Sets.At(p.reader, p.key).Contains(ctx, fresh); !has {
 			return errors.Join(errors.New("the other device does not show a change that it has"), err)
 		}
+
 		shown = append(shown, float64(time.Since(began)))
 	}
+
 	p.written.add(written)
 	p.shown.add(shown)
 	return nil
@@ -121,5 +143,6 @@ func (p *pair) close() (err error) {
 			err = errors.Join(err, n.Close())
 		}
 	}
+
 	return err
 }

@@ -57,14 +57,20 @@ func (b *bench) lost(ctx context.Context) (err error) {
 		all[i] = &clicker{bench: b, number: i, gone: make(chan struct{}, 1)}
 		g.Go(func() error { return all[i].run(running) })
 	}
+
 	err = g.Wait()
 	var made, sum, lost, reopened int64
 	for _, c := range all {
 		if c.node != nil {
 			defer func() { err = errors.Join(err, c.node.Close()) }()
 		}
-		made, sum, lost, reopened = made+c.made, sum+c.sum, lost+c.lost, reopened+c.reopened
+
+		made = made + c.made
+		sum = sum + c.sum
+		lost = lost + c.lost
+		reopened = reopened + c.reopened
 	}
+
 	if err != nil {
 		return err
 	}
@@ -76,25 +82,38 @@ func (b *bench) lost(ctx context.Context) (err error) {
 		if err := backoff.Wait(ctx, max(p.rest, 10*time.Millisecond)); err != nil {
 			return err
 		}
-		if values, err = b.counts(ctx, all); err != nil {
+
+		values, err = b.counts(ctx, all)
+		if err != nil {
 			return err
 		}
+
 		wrong = 0
 		for _, v := range values {
 			if v != sum {
 				wrong++
 			}
 		}
-		if right++; wrong > 0 {
+
+		right++
+		if wrong > 0 {
 			right = 0
 		}
 	}
+
 	s := b.Section(fmt.Sprintf("offline increments on %d devices", p.devices), report.Row{"", "count"},
 		"A lost answer is one that the silo has sent, and that the device has not got.")
-	s.Rows = []report.Row{{"increments, by 1 to 9", made}, {"answers lost", lost}, {"stores opened again after a lost answer", reopened}, {"sum of the increments", sum}}
+	s.Rows = []report.Row{
+		{"increments, by 1 to 9", made},
+		{"answers lost", lost},
+		{"stores opened again after a lost answer", reopened},
+		{"sum of the increments", sum},
+	}
+
 	for i := range b.silos.Silos {
 		s.Rows = append(s.Rows, report.Row{fmt.Sprint("the counter at silo ", i+1), values[i]})
 	}
+
 	b.AtMost(fmt.Sprintf("%d increments: silos and devices that do not show their sum, of %d", made, len(values)), float64(wrong), 0)
 	b.AtLeast("answers that were lost", float64(lost), 1)
 	return nil
@@ -109,6 +128,7 @@ func (b *bench) counts(ctx context.Context, all []*clicker) (values []int64, err
 		}
 		values = append(values, v)
 	}
+
 	for _, c := range all {
 		v, err := things.Counters.At(c.node, 0).Value(ctx)
 		if err != nil {
@@ -116,30 +136,36 @@ func (b *bench) counts(ctx context.Context, all []*clicker) (values []int64, err
 		}
 		values = append(values, v)
 	}
+
 	return values, nil
 }
 
 // run makes the increments, and leaves the node online.
 func (c *clicker) run(ctx context.Context) (err error) {
-	if c.net, err = newNetwork(c.silos.roots); err != nil {
+	c.net, err = newNetwork(c.silos.roots)
+	if err != nil {
 		return err
 	}
 	if err := c.open(ctx); err != nil {
 		return err
 	}
+
 	for status := range c.node.Watch(ctx) {
 		if status.Online() {
 			break
 		}
 	}
+
 	if err := c.node.Hold(ctx, things.Counters.At(c.node, 0)); err != nil {
 		return err
 	}
+
 	for wave := range c.plan.lost.waves {
 		if err := c.wave(ctx, wave); err != nil {
 			return fmt.Errorf("device %d: %w", c.number, err)
 		}
 	}
+
 	c.net.mend()
 	return rig.Flush(ctx, c.node)
 }
@@ -159,37 +185,46 @@ func (c *clicker) wave(ctx context.Context, wave int) error {
 	if err := c.net.takeOffline(ctx, c.node); err != nil {
 		return err
 	}
+
 	for range c.plan.lost.increments {
 		amount := 1 + (int64(c.number)+c.made)%9
 		if err := things.Counters.At(c.node, 0).Add(ctx, amount); err != nil {
 			return err
 		}
-		c.made, c.sum = c.made+1, c.sum+amount
+
+		c.made = c.made + 1
+		c.sum = c.sum + amount
 	}
+
 	before := c.node.Status().Pending
 	c.losing.Store(true)
 	c.net.mend()
+
 	select {
 	case <-c.gone:
 		c.lost++
 	case <-ctx.Done():
 		return fmt.Errorf("no answer to a hand-in came: %w", ctx.Err())
 	}
+
 	if (c.number+wave)%3 == 0 {
 		if err := c.node.Close(); err != nil {
 			return err
 		}
+
 		c.reopened++
 		if err := c.open(ctx); err != nil {
 			return err
 		}
 	}
+
 	if after := c.node.Status().Pending; after < c.plan.lost.increments {
 		return fmt.Errorf("%d changes waited before the answer was lost, and %d after", before, after)
 	}
 	if (c.number+wave)%2 == 0 {
 		return nil
 	}
+
 	c.net.mend()
 	return rig.Flush(ctx, c.node)
 }
@@ -199,6 +234,7 @@ func (c *clicker) dial(ctx context.Context, url string) (session.Conn, error) {
 	if err != nil || !c.losing.Load() {
 		return conn, err
 	}
+
 	return &deaf{Conn: conn, answered: func() {
 		if c.losing.CompareAndSwap(true, false) {
 			c.net.cut()
@@ -220,8 +256,10 @@ func (d *deaf) Read(ctx context.Context) ([]byte, error) {
 		d.greeted = true
 		return d.Conn.Read(ctx)
 	}
+
 	s := session.New(mute{d.Conn}, session.Config{})
 	defer s.Close(nil)
+
 	s.HandleNotify(session.ServiceSync, func(b []byte) error {
 		m, err := device.DecodeMessage(b)
 		if err == nil && m.Handed != nil {
@@ -229,11 +267,13 @@ func (d *deaf) Read(ctx context.Context) ([]byte, error) {
 		}
 		return err
 	})
+
 	s.Start()
 	select {
 	case <-s.Context().Done():
 	case <-ctx.Done():
 	}
+
 	return nil, errDown
 }
 

@@ -26,10 +26,12 @@ func dialer(roots string) (session.DialFunc, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(b) {
 		return nil, fmt.Errorf("%s holds no certificate", roots)
 	}
+
 	return session.DialWith(&http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, ServerName: serverName}}}), nil
 }
 
@@ -60,14 +62,18 @@ func (n *network) dial(ctx context.Context, url string) (session.Conn, error) {
 	began := time.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock() // so that no connection slips through a cut
+
 	if n.down {
 		return nil, errDown
 	}
+
 	c, err := n.inner(ctx, url)
 	if err != nil {
 		return nil, err
 	}
-	n.conn, n.dialed = c, began
+
+	n.conn = c
+	n.dialed = began
 	return counted{c, n}, nil
 }
 
@@ -75,7 +81,9 @@ func (n *network) dial(ctx context.Context, url string) (session.Conn, error) {
 func (n *network) cut() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.down = true; n.conn != nil {
+
+	n.down = true
+	if n.conn != nil {
 		_ = n.conn.Close() // it may have ended
 	}
 }
@@ -101,6 +109,7 @@ func (n *network) takeOffline(ctx context.Context, node *edge.Node) error {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("the node stays online without a network: %w", ctx.Err())
 }
 

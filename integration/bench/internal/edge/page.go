@@ -52,6 +52,7 @@ func (b *bench) page(ctx context.Context) error {
 	if err := b.firstOutput(ctx); err != nil {
 		return err
 	}
+
 	return b.pageWrites(ctx)
 }
 
@@ -62,6 +63,7 @@ func (b *bench) sizes(ctx context.Context) error {
 		name, path   string
 		bare, packed int
 	}{{name: "with everything for the edge", path: ownPage}, {name: "of the wine shop", path: winePage}}
+
 	built := func(path, file string) string { return filepath.Join(b.Dir, "built", path, file) }
 	var g errgroup.Group
 	for i := range programs {
@@ -70,10 +72,12 @@ func (b *bench) sizes(ctx context.Context) error {
 			if err := wasm.Build(ctx, filepath.Join(b.Root, p.path), built(p.path, "")); err != nil {
 				return err
 			}
+
 			p.bare, p.packed, err = b.compress(built(p.path, "main.wasm"), built(p.path, "packed"))
 			return err
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		return err
 	}
@@ -83,17 +87,21 @@ func (b *bench) sizes(ctx context.Context) error {
 	if _, _, err := b.compress(filepath.Join(b.Root, ownPage, "index.html"), b.silos.site()); err != nil {
 		return err
 	}
+
 	bare, packed, err := b.compress(built(ownPage, "wasm_exec.js"), b.silos.site())
 	if err != nil {
 		return err
 	}
+
 	s := b.Section("size in bytes", report.Row{"", "as built", fmt.Sprint("with brotli at quality ", b.plan.page.quality)})
 	for _, p := range programs {
 		s.Rows = append(s.Rows, report.Row{"WebAssembly " + p.name, p.bare, p.packed})
 	}
+
 	b.Figure("WebAssembly "+programs[0].name+", with brotli, MB (goal: 1.2)", float64(programs[0].packed)/1e6)
 	b.Figure("that page, which has no friends, times its size before there were any (goal: 1.03)", float64(programs[0].packed)/bytesBeforeFriends)
 	s.Rows = append(s.Rows, report.Row{"Go's loader, beside either", bare, packed})
+
 	return nil
 }
 
@@ -103,6 +111,7 @@ func (b *bench) compress(file, dir string) (bare, packed int, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
+
 	out := wasm.Compress(in, b.plan.page.quality)
 	return len(in), len(out), errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, filepath.Base(file)), out, 0o644))
 }
@@ -111,10 +120,12 @@ func (b *bench) compress(file, dir string) (bare, packed int, err error) {
 func (b *bench) load(ctx context.Context, result any, user string, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
+
 	pair, err := tls.LoadX509KeyPair(filepath.Join(b.silos.shared, certFile), filepath.Join(b.silos.shared, keyFile))
 	if err != nil {
 		return err
 	}
+
 	key := sha256.Sum256(pair.Leaf.RawSubjectPublicKeyInfo)
 	chromium, err := browser.Start(ctx, browser.Config{
 		Profile: filepath.Join(b.Dir, user),
@@ -124,6 +135,7 @@ func (b *bench) load(ctx context.Context, result any, user string, args ...strin
 		return err
 	}
 	defer chromium.Close()
+
 	tab, err := chromium.Open(ctx, "about:blank")
 	if err != nil {
 		return err
@@ -137,6 +149,7 @@ func (b *bench) load(ctx context.Context, result any, user string, args ...strin
 	if err := tab.Eval(ctx, "result", result); err != nil || len(tab.Errors()) > 0 {
 		return errors.Join(err, fmt.Errorf("the page has failed, and its console says %q", tab.Console()))
 	}
+
 	return nil
 }
 
@@ -147,9 +160,11 @@ func (b *bench) firstOutput(ctx context.Context) error {
 		if err := b.load(ctx, &ms, fmt.Sprint("visitor-", i)); err != nil {
 			return err
 		}
+
 		b.Say("cold load %d of %d: first output after %.0f ms", i+1, b.plan.page.loads, ms.Opened)
 		started, opened, fetched = append(started, ms.Started), append(opened, ms.Opened), append(fetched, ms.Fetched)
 	}
+
 	row := func(name string, ms []float64) report.Row {
 		return report.Row{name, report.Nanos(1e6 * stats.Median(ms)), report.Nanos(1e6 * slices.Max(ms))}
 	}
@@ -159,6 +174,7 @@ func (b *bench) firstOutput(ctx context.Context) error {
 		row("main begins", started), row("first output: the node is open, and its status is shown", opened),
 		row("a variable is fetched from the silo, and shown", fetched),
 	}
+
 	b.Beside(report.Inserts(7), "first output in Chromium, median", stats.Median(opened)*1e6, 2.2)
 	b.Figure("first variable from a silo in Chromium, median, s", stats.Median(fetched)/1e3)
 	return nil
@@ -184,16 +200,19 @@ func (b *bench) timeWrites(ctx context.Context, round int, l *pageLatencies) err
 	if err := b.load(ctx, &ms, fmt.Sprint("writer-", round), strconv.Itoa(b.plan.page.writes)); err != nil {
 		return err
 	}
+
 	nanos := func(ms []float64) []float64 {
 		for i := range ms {
 			ms[i] *= 1e6
 		}
 		return ms
 	}
+
 	l.offline.add(nanos(ms.Offline))
 	l.online.add(nanos(ms.Online))
 	l.paused.add(nanos(ms.Paused))
 	l.long.add(nanos(ms.Long))
+
 	return nil
 }
 
@@ -209,6 +228,7 @@ func (b *bench) pageWrites(ctx context.Context) error {
 		}
 		made[round] = time.Now()
 	}
+
 	for round := range p.rounds {
 		b.Say("writes to older stores, round %d of %d", round+1, p.rounds)
 		if err := backoff.Wait(ctx, p.age-time.Since(made[round])); err != nil {
@@ -218,6 +238,7 @@ func (b *bench) pageWrites(ctx context.Context) error {
 			return err
 		}
 	}
+
 	s := b.Section("writes in Chromium, one after the other", latencyColumns, "The browser's clock has steps of 0.1 ms.",
 		"In the first minute after a store is made, each write is a transaction of IndexedDB. From then on it goes to a journal.")
 	s.Rows = append(old.rows("Add, "), young.rows("first minute: ")...)
@@ -229,5 +250,6 @@ func (b *bench) pageWrites(ctx context.Context) error {
 	b.Beside(fsync, "the highest of these in a store's first minute",
 		max(young.offline.p99(), young.online.p99(), young.paused.p99(), young.long.p99()), mostFsyncs)
 	b.Figure("the slowest write in Chromium, ms", max(old.slowest(), young.slowest())/1e6)
+
 	return nil
 }

@@ -60,11 +60,13 @@ func serveDevices(ctx context.Context, p *child.Parent) error {
 	if err != nil {
 		return err
 	}
+
 	d := &devices{url: p.Args[0]}
 	d.dial = func(ctx context.Context, url string) (session.Conn, error) {
 		d.dials.Add(1)
 		return dial(ctx, url)
 	}
+
 	p.Tell("ready")
 	return child.Answer(ctx, p, func(ctx context.Context, r devicesRequest) (int64, error) {
 		switch {
@@ -86,6 +88,7 @@ func serveDevices(ctx context.Context, p *child.Parent) error {
 		case r.Write != nil:
 			return d.write(ctx, *r.Write)
 		}
+
 		return 0, errors.New("an empty request")
 	})
 }
@@ -103,14 +106,17 @@ func (d *devices) each(ctx context.Context, limit int, f func(context.Context, *
 func (d *devices) open(ctx context.Context, m *member) (err error) {
 	c := deviceConfig(fmt.Sprint("user-", m.number), d.url, d.dial)
 	c.Store = m.store
-	if m.node, err = edge.Open(ctx, c); err != nil {
+	m.node, err = edge.Open(ctx, c)
+	if err != nil {
 		return err
 	}
+
 	for status := range m.node.Watch(ctx) {
 		if status.Online() {
 			return nil
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -122,41 +128,52 @@ func (d *devices) found(ctx context.Context, m *member) error {
 	if err := d.open(ctx, m); err != nil {
 		return err
 	}
+
 	var own []edge.Holdable
 	for i := range d.keys {
 		own = append(own, inSets.handle(m.node, m.number*d.keys+i))
 	}
+
 	if err := m.node.Hold(ctx, own...); err != nil {
 		return err
 	}
+
 	for i := range d.keys {
 		e := edit{Shape: inSets, Key: m.number*d.keys + i}
 		for n := range setSize {
 			e.Add = append(e.Add, nth(e.Key, n))
 		}
+
 		if err := e.write(ctx, m.node); err != nil {
 			return err
 		}
 	}
+
 	return rig.Flush(ctx, m.node)
 }
 
 // write fails unless all devices have kept their sessions, and the silos have applied all writes.
 func (d *devices) write(ctx context.Context, w writing) (int64, error) {
 	var writes atomic.Int64
-	began, dials := time.Now(), d.dials.Load()
+	began := time.Now()
+	dials := d.dials.Load()
+
 	err := d.each(ctx, len(d.all), func(ctx context.Context, m *member) error {
 		for at := rand.N(w.Every); at < w.For; at += w.Every {
 			if err := backoff.Wait(ctx, time.Until(began.Add(at))); err != nil {
 				return err
 			}
-			key, oldest := m.number*d.keys+m.writes%d.keys, m.writes/d.keys
+
+			key := m.number*d.keys + m.writes%d.keys
+			oldest := m.writes / d.keys
 			if err := (edit{inSets, key, []string{nth(key, oldest+setSize)}, []string{nth(key, oldest)}}).write(ctx, m.node); err != nil {
 				return err
 			}
+
 			m.writes++
 			writes.Add(1)
 		}
+
 		return nil
 	})
 	if err != nil {
@@ -165,11 +182,13 @@ func (d *devices) write(ctx context.Context, w writing) (int64, error) {
 	if err := backoff.Wait(ctx, time.Until(began.Add(w.For))); err != nil {
 		return 0, err
 	}
+
 	err = d.each(ctx, together, func(ctx context.Context, m *member) error {
 		return errors.Join(m.node.Status().Offline, rig.Flush(ctx, m.node))
 	})
 	if again := d.dials.Load() - dials; again > 0 {
 		err = errors.Join(err, fmt.Errorf("devices lost their sessions, and dialled %d times", again))
 	}
+
 	return writes.Load(), err
 }

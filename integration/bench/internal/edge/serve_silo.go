@@ -35,11 +35,14 @@ type siloRequest struct {
 
 // serveSilo runs a silo. Its last argument is the directory that all silos share. The first silo of Join has all tills.
 func serveSilo(ctx context.Context, p *child.Parent) error {
-	addr, join, shared := p.Args[0], p.Args[1], p.Args[3]
+	addr := p.Args[0]
+	join := p.Args[1]
+	shared := p.Args[3]
 	c := silo.Config{Grains: things.Grains(), Logger: p.Logger(slog.LevelWarn), Friends: &silo.Friends{}}
 	if strings.HasPrefix(join, addr+",") {
 		c.Labels = map[string]string{things.Label: "yes"}
 	}
+
 	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error { return serveRequests(ctx, p, s, shared) })
 }
 
@@ -49,15 +52,18 @@ func serveRequests(ctx context.Context, p *child.Parent, s *silo.Silo, dir strin
 	if err != nil {
 		return err
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("/edge", s.Edges(rig.Bearer))
 	mux.Handle("/", site(filepath.Join(dir, siteDir)))
 	server := &http.Server{Handler: mux}
 	defer server.Close()
+
 	go func() { // until Close
 		fmt.Fprintln(os.Stderr, server.ServeTLS(listener, filepath.Join(dir, certFile), filepath.Join(dir, keyFile)))
 	}()
 	p.Tell(listener.Addr().String())
+
 	return child.Answer(ctx, p, func(ctx context.Context, r siloRequest) (int64, error) {
 		switch {
 		case r.Fill != nil:
@@ -77,6 +83,7 @@ func serveRequests(ctx context.Context, p *child.Parent, s *silo.Silo, dir strin
 			metrics.Read(sample)
 			return int64(sample[0].Value.Uint64()), nil
 		}
+
 		return 0, errors.New("an empty request")
 	})
 }
@@ -90,11 +97,13 @@ func site(dir string) http.HandlerFunc {
 			http.NotFound(w, r)
 			return
 		}
+
 		b, err := os.ReadFile(filepath.Join(dir, r.URL.Path))
 		if err != nil {
 			http.NotFound(w, r)
 			return
 		}
+
 		w.Header().Set("Content-Type", kind)
 		w.Header().Set("Content-Encoding", "br")
 		_, _ = w.Write(b) // the browser may have gone

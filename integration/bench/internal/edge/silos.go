@@ -33,6 +33,7 @@ func startSilos(ctx context.Context, parent string) (*silos, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	authority, err := certtest.New(dir)
 	if err != nil {
 		return nil, err
@@ -40,10 +41,12 @@ func startSilos(ctx context.Context, parent string) (*silos, error) {
 	if _, _, err := authority.Issue(serverName, serverName); err != nil {
 		return nil, err
 	}
+
 	all, err := rig.Spawn(ctx, 3, dir, rig.Role(roleSilo, dir))
 	if err != nil {
 		return nil, err
 	}
+
 	return &silos{all, dir, authority.File}, nil
 }
 
@@ -59,17 +62,20 @@ func (s *silos) fill(ctx context.Context, f filling) error {
 		_, err := ask(ctx, s.Silos[0], siloRequest{Fill: &f})
 		return err
 	}
+
 	for i := 0; i < f.Each; i += batch {
 		e := edit{Shape: inMaps, Add: elements(i, min(i+batch, f.Each))}
 		if _, err := ask(ctx, s.Silos[0], siloRequest{Edit: &e}); err != nil {
 			return err
 		}
+
 		for _, p := range s.Silos[1:] {
 			if _, err := ask(ctx, p, siloRequest{Entry: e.Add[0]}); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -33,6 +33,7 @@ func (l *latencies) time(n int, f func(i int) error) error {
 		}
 		times[i] = float64(time.Since(began))
 	}
+
 	l.add(times)
 	return nil
 }

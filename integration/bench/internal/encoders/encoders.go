@@ -18,20 +18,28 @@ func Example() (mixed.Order, *mixed.OrderMessage) {
 		Count: 417, Paid: true, Price: 1289.95, Photo: make([]byte, 96), At: time.Unix(1_800_000_000, 123_456_789).UTC(),
 		Place:  mixed.Place{Country: "Switzerland", Lat: 46.948, Long: 7.4474},
 		Scores: []int64{1, -2, 300, -40_000, 5_000_000, 6, 70, 800},
-		Lines:  []mixed.Line{{Name: "Barolo 2019, six bottles", Amount: 6, Price: 54.5}, {Name: "Chasselas", Amount: 12, Price: 18.25}, {Name: "Petite Arvine from the valley", Amount: 3, Price: 31}},
+		Lines: []mixed.Line{
+			{Name: "Barolo 2019, six bottles", Amount: 6, Price: 54.5},
+			{Name: "Chasselas", Amount: 12, Price: 18.25},
+			{Name: "Petite Arvine from the valley", Amount: 3, Price: 31},
+		},
 	}
+
 	for i := range o.Photo {
 		o.Photo[i] = byte(i * 37)
 	}
+
 	m := &mixed.OrderMessage{
 		Id: o.ID, Comment: o.Comment, Count: o.Count, Paid: o.Paid, Price: o.Price, Photo: o.Photo,
 		At:     &mixed.TimeMessage{Seconds: o.At.Unix(), Nanos: int64(o.At.Nanosecond())},
 		Place:  &mixed.PlaceMessage{Country: o.Place.Country, Lat: o.Place.Lat, Long: o.Place.Long},
 		Scores: o.Scores,
 	}
+
 	for _, l := range o.Lines {
 		m.Lines = append(m.Lines, &mixed.LineMessage{Name: l.Name, Amount: l.Amount, Price: l.Price})
 	}
+
 	return o, m
 }
 
@@ -64,6 +72,7 @@ func ProtoEncode(n int) (sum int) {
 		}
 		sum += len(b)
 	}
+
 	return sum
 }
 
@@ -76,6 +85,7 @@ func Decode(n int) (sum int) {
 		}
 		sum += len(o.ID)
 	}
+
 	return sum
 }
 
@@ -88,5 +98,6 @@ func ProtoDecode(n int) (sum int) {
 		}
 		sum += len(m.Id)
 	}
+
 	return sum
 }

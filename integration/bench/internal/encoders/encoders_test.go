@@ -12,14 +12,17 @@ import (
 // What the generated encoder writes, package proto reads, and the other way round, byte for byte.
 func TestProtoReadsIt(t *testing.T) {
 	t.Parallel()
+
 	order, message := Example()
 	b := Codec().Append(nil, order)
 	got := &mixed.OrderMessage{}
 	require.NoError(t, proto.Unmarshal(b, got))
 	require.True(t, proto.Equal(message, got))
+
 	theirs, err := proto.MarshalOptions{Deterministic: true}.Marshal(message)
 	require.NoError(t, err)
 	require.Equal(t, theirs, b)
+
 	back, err := Codec().Decode(theirs)
 	require.NoError(t, err)
 	require.Equal(t, order, back)

@@ -29,13 +29,16 @@ func parcels(t *testing.T) protoreflect.MessageDescriptor {
 		}
 		return d
 	}
+
 	many := func(d *f) *f {
 		d.Label = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
 		return d
 	}
+
 	message := func(name string, fields ...*f) *descriptorpb.DescriptorProto {
 		return &descriptorpb.DescriptorProto{Name: proto.String(name), Field: fields}
 	}
+
 	const (
 		sint, uint, text = descriptorpb.FieldDescriptorProto_TYPE_SINT64, descriptorpb.FieldDescriptorProto_TYPE_UINT64, descriptorpb.FieldDescriptorProto_TYPE_STRING
 		double, float    = descriptorpb.FieldDescriptorProto_TYPE_DOUBLE, descriptorpb.FieldDescriptorProto_TYPE_FLOAT
@@ -43,10 +46,12 @@ func parcels(t *testing.T) protoreflect.MessageDescriptor {
 		signed           = descriptorpb.FieldDescriptorProto_TYPE_INT64
 		signedShort      = descriptorpb.FieldDescriptorProto_TYPE_INT32
 	)
+
 	key := one("key", 1, text, "") // an empty one is a key, too
 	key.Proto3Optional, key.OneofIndex = proto.Bool(true), proto.Int32(0)
 	ref := message("PostRef", key)
 	ref.OneofDecl = []*descriptorpb.OneofDescriptorProto{{Name: proto.String("_key")}}
+
 	file, err := protodesc.NewFile(&descriptorpb.FileDescriptorProto{
 		Name: proto.String("parcel.proto"), Package: proto.String("test"), Syntax: proto.String("proto3"),
 		MessageType: []*descriptorpb.DescriptorProto{
@@ -65,6 +70,7 @@ func parcels(t *testing.T) protoreflect.MessageDescriptor {
 		},
 	}, nil)
 	require.NoError(t, err)
+
 	return file.Messages().ByName("Parcel")
 }
 
@@ -84,6 +90,7 @@ func (s somebody) rewrite(b []byte, d protoreflect.MessageDescriptor) []byte {
 		size := protowire.ConsumeFieldValue(number, typ, b[tag:])
 		value := b[tag : tag+size]
 		b = b[tag+size:]
+
 		switch f := d.Fields().ByNumber(number); {
 		case f.Message() != nil:
 			inner, _ := protowire.ConsumeBytes(value)
@@ -92,6 +99,7 @@ func (s somebody) rewrite(b []byte, d protoreflect.MessageDescriptor) []byte {
 				all = append(all, submessage(number, inner))
 				continue
 			}
+
 			for _, part := range s.parts(inner) {
 				all = append(all, submessage(number, part))
 			}
@@ -106,6 +114,7 @@ func (s somebody) rewrite(b []byte, d protoreflect.MessageDescriptor) []byte {
 			all = append(all, field{number, whole})
 		}
 	}
+
 	var out []byte
 	for len(all) > 0 { // those of one number keep their order
 		i := s.IntN(len(all))
@@ -115,9 +124,11 @@ func (s somebody) rewrite(b []byte, d protoreflect.MessageDescriptor) []byte {
 				break
 			}
 		}
+
 		out = append(out, all[i].bytes...)
 		all = append(all[:i], all[i+1:]...)
 	}
+
 	return out
 }
 
@@ -135,6 +146,7 @@ func (s somebody) stale(number protowire.Number, typ protowire.Type) field {
 	default:
 		b = protowire.AppendString(b, "stale")
 	}
+
 	return field{number, b}
 }
 
@@ -146,12 +158,15 @@ func (s somebody) parts(b []byte) [][]byte {
 		if s.IntN(3) == 0 {
 			parts = append(parts, nil)
 		}
+
 		parts[len(parts)-1] = append(parts[len(parts)-1], b[:n]...)
 		b = b[n:]
 	}
+
 	if s.IntN(4) == 0 {
 		parts = append(parts, nil) // says nothing
 	}
+
 	return parts
 }
 
@@ -165,14 +180,17 @@ func (s somebody) numbers(number protowire.Number, kind protoreflect.Kind, packe
 				n += protowire.ConsumeFieldValue(number, typ, packed[n:])
 			}
 		}
+
 		if s.IntN(2) == 0 {
 			n = protowire.ConsumeFieldValue(number, typ, packed)
 			all = append(all, field{number, append(protowire.AppendTag(nil, number, typ), packed[:n]...)})
 		} else {
 			all = append(all, submessage(number, packed[:n]))
 		}
+
 		packed = packed[n:]
 	}
+
 	return all
 }
 
@@ -181,27 +199,41 @@ func (s somebody) box(depth int) parcel.Box {
 	for range s.IntN(5) {
 		b.Sizes = append(b.Sizes, s.Int64()-s.Int64())
 	}
+
 	if depth > 0 && s.IntN(2) == 0 {
 		inner := s.box(depth - 1)
 		b.Inner = &inner
 	}
+
 	return b
 }
 
 func (s somebody) text() string { return []string{"", "a", "box", "a longer text"}[s.IntN(4)] }
 
 func (s somebody) parcel() parcel.Parcel {
-	p := parcel.Parcel{ID: s.text(), At: time.Unix(s.Int64N(1e10), s.Int64N(1e9)).UTC(), Box: s.box(3), Price: s.Float64(), Via: parcel.GetPost(wire.AtCaller{}, s.text())}
+	p := parcel.Parcel{
+		ID:    s.text(),
+		At:    time.Unix(s.Int64N(1e10), s.Int64N(1e9)).UTC(),
+		Box:   s.box(3),
+		Price: s.Float64(),
+		Via:   parcel.GetPost(wire.AtCaller{}, s.text()),
+	}
+
 	for range s.IntN(5) {
 		p.Ints, p.Uints = append(p.Ints, -s.Int64()), append(p.Uints, s.Uint32())
 		p.Doubles, p.Floats = append(p.Doubles, s.Float64()), append(p.Floats, s.Float32())
 		p.Flags, p.Names, p.Boxes = append(p.Flags, s.IntN(2) == 0), append(p.Names, s.text()), append(p.Boxes, s.box(2))
 	}
+
 	if s.IntN(2) == 0 {
-		later, weight, spare := p.At.Add(time.Hour), s.Int64N(3), s.box(2)
+		later := p.At.Add(time.Hour)
+		weight := s.Int64N(3)
+		spare := s.box(2)
 		p.Later, p.Weight, p.Spare, p.Takes = &later, &weight, &spare, durationpb.New(time.Duration(s.Int64N(1e12)))
-		p.ByName, p.Corners = map[string]parcel.Box{s.text(): s.box(1), "other": s.box(0)}, [3]int64{s.Int64(), 0, -s.Int64()}
+		p.ByName = map[string]parcel.Box{s.text(): s.box(1), "other": s.box(0)}
+		p.Corners = [3]int64{s.Int64(), 0, -s.Int64()}
 	}
+
 	return p
 }
 
@@ -209,8 +241,10 @@ func (s somebody) parcel() parcel.Parcel {
 // submessages in parts, and of what is sent twice the last.
 func TestDecodersTakeWhatProtobufAllows(t *testing.T) {
 	t.Parallel()
+
 	seed := rand.Uint64()
-	s, d := somebody{rand.New(rand.NewPCG(seed, 0))}, parcels(t)
+	s := somebody{rand.New(rand.NewPCG(seed, 0))}
+	d := parcels(t)
 	codec := parcel.PostMethods()[0].(*wire.Method[parcel.Parcel, parcel.Parcel]).Args
 	for range 3000 {
 		ours := codec.Append(nil, s.parcel())
@@ -222,6 +256,7 @@ func TestDecodersTakeWhatProtobufAllows(t *testing.T) {
 		same := dynamicpb.NewMessage(d)
 		require.NoError(t, proto.Unmarshal(other, same), "seed %d", seed)
 		require.True(t, proto.Equal(m, same), "seed %d: the test has written something else", seed)
+
 		got, err := codec.Decode(other)
 		require.NoError(t, err, "seed %d", seed)
 		require.Equal(t, ours, codec.Append(nil, got), "seed %d", seed)

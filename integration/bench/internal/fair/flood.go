@@ -47,18 +47,22 @@ func burn(ctx context.Context, p *child.Parent) error {
 // flood sends one kind of request to all silos. It opens a new session whenever one ends, and waits for no refusal's time.
 // Its arguments are the name of the kind, and the URLs.
 func flood(ctx context.Context, p *child.Parent) error {
-	name, urls := p.Args[0], p.Args[1:]
+	name := p.Args[0]
+	urls := p.Args[1:]
 	which := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })
 	if which < 0 {
 		return fmt.Errorf("there is no kind %q", name)
 	}
+
 	k := kinds[which]
 	var sent, served atomic.Int64
 	count := func(send func() error) {
-		if sent.Add(1); send() == nil {
+		sent.Add(1)
+		if send() == nil {
 			served.Add(1)
 		}
 	}
+
 	return beside(ctx, p, func() {
 		for i := range k.sessions * len(urls) {
 			go func() {
@@ -79,10 +83,12 @@ func (k kind) session(c session.Conn, count func(send func() error)) {
 	if k.deaf {
 		c = deaf{c}
 	}
+
 	f := &flooder{Session: session.New(c, session.Config{})}
 	f.AtCaller = wire.NewCaller(floodEngine{flooder: f})
 	send := k.prepare(f)
 	f.Start()
+
 	var all sync.WaitGroup
 	for range k.senders {
 		all.Go(func() {
@@ -91,6 +97,7 @@ func (k kind) session(c session.Conn, count func(send func() error)) {
 			}
 		})
 	}
+
 	all.Wait()
 }
 
@@ -99,10 +106,12 @@ func greet(url, principal string) (session.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := session.Greet(context.Background(), c, session.Hello{Token: principal}); err != nil {
 		_ = c.Close() // It is of no use either way.
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -126,10 +135,12 @@ func (f *flooder) ask(ctx context.Context, service session.Service, r *protocol.
 	if err != nil {
 		return nil, err
 	}
+
 	reply, err := protocol.DecodeReply(b)
 	if err != nil {
 		return nil, err
 	}
+
 	return reply, reply.Error
 }
 
@@ -153,6 +164,7 @@ func (h floodEngine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) 
 	if inv.Traits().OneWay {
 		return nil
 	}
+
 	reply, err := h.flooder.ask(ctx, session.ServiceCalls, &protocol.Request{To: to, Method: inv.Method().Info(), Body: inv.AppendArgs(nil)})
 	if err != nil {
 		return err
@@ -160,6 +172,7 @@ func (h floodEngine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) 
 	if reply.Status == protocol.MethodError {
 		return inv.DecodeError(reply.Body)
 	}
+
 	return inv.DecodeResult(reply.Body)
 }
 

@@ -141,6 +141,7 @@ func blocks(f *flooder) sender {
 		}
 		return new(protocol.Reply).Append(nil), err
 	})
+
 	number := sync.OnceValues(func() (*protocol.Reply, error) {
 		return f.ask(f.Context(), session.ServiceLedger, &protocol.Request{Op: protocol.Register})
 	})
@@ -150,6 +151,7 @@ func blocks(f *flooder) sender {
 			f.Close(err)
 			return err
 		}
+
 		return f.tell(ctx, session.ServiceAtomic, &protocol.Request{ID: wire.BlockID{Client: reply.Number, Seq: n}})
 	}
 }
@@ -169,12 +171,15 @@ func synced(message func(f *flooder, n uint64) *device.Message) func(*flooder) s
 			case m.Handed != nil, m.Fetched != nil:
 				answers <- nil
 			}
+
 			return nil
 		})
+
 		return func(ctx context.Context, n uint64) error {
 			if err := f.Notify(ctx, session.ServiceSync, session.Changes, message(f, n).Append(nil)); err != nil {
 				return err
 			}
+
 			select {
 			case err := <-answers:
 				return err
@@ -203,6 +208,7 @@ func handIn(f *flooder, n uint64) *device.Message {
 		c.Seal()
 		h.Changes = append(h.Changes, c)
 	}
+
 	return &device.Message{HandIn: h}
 }
 
@@ -219,6 +225,7 @@ func keeping(open func(url string) (session.Conn, error)) func(url string) error
 				_ = (<-kept).Close() // It is of no use either way.
 			}
 		}
+
 		return err
 	}
 }

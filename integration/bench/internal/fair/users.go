@@ -47,6 +47,7 @@ func tokenOf(user int) func(context.Context) (string, error) {
 func (u *users) login(ctx context.Context, user int) (*cluster.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
+
 	return cluster.Connect(ctx, cluster.Config{
 		Silos: u.urls[user%len(u.urls)], Token: tokenOf(user),
 		Grains: devices.Shared(), Logger: rig.Quiet,
@@ -61,17 +62,21 @@ func connect(ctx context.Context, urls []string) (*users, error) {
 		if err != nil {
 			return u, err
 		}
+
 		u.all = append(u.all, c)
 		n, err := edge.Open(ctx, edge.Config{Grains: devices.Shared(), Sync: urls[user%len(urls)], Token: tokenOf(user)})
 		if err != nil {
 			return u, err
 		}
+
 		u.devices = append(u.devices, n)
 	}
+
 	var notes []string
 	for i := range 256 {
 		notes = append(notes, fmt.Sprintf("%01024d", i))
 	}
+
 	return u, devices.Shouts.At(u.all[0], largeKey).Add(ctx, notes...)
 }
 
@@ -79,6 +84,7 @@ func (u *users) close() {
 	for _, c := range u.all {
 		_ = c.Close() // The silos end next.
 	}
+
 	for _, n := range u.devices {
 		_ = n.Close() // It has stored nothing.
 	}
@@ -88,6 +94,7 @@ func (u *users) close() {
 func (u *users) request(ctx context.Context, user int) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
+
 	c := u.all[user]
 	switch desk := sessions.GetDesk(c, int64(user*desks+rand.N(desks))); rand.N(10) {
 	case 0:
@@ -97,12 +104,14 @@ func (u *users) request(ctx context.Context, user int) (err error) {
 	case 2:
 		_, err = devices.Clicks.At(c, nameOf(user)).Value(ctx)
 	case 3:
-		if err = devices.Clicks.At(u.devices[user], nameOf(user)).Add(ctx, 1); err == nil {
+		err = devices.Clicks.At(u.devices[user], nameOf(user)).Add(ctx, 1)
+		if err == nil {
 			err = u.devices[user].Flush(ctx)
 		}
 	default:
 		_, err = desk.Echo(ctx, make([]byte, 100))
 	}
+
 	return err
 }
 
@@ -110,7 +119,8 @@ func (u *users) request(ctx context.Context, user int) (err error) {
 func (u *users) capacity(ctx context.Context, d time.Duration) (float64, error) {
 	var answered atomic.Int64
 	var all sync.WaitGroup
-	errs, began := make([]error, honest*desks), time.Now()
+	errs := make([]error, honest*desks)
+	began := time.Now()
 	for i := range errs {
 		all.Go(func() {
 			for ; errs[i] == nil && time.Since(began) < d; answered.Add(1) {
@@ -118,6 +128,7 @@ func (u *users) capacity(ctx context.Context, d time.Duration) (float64, error) 
 			}
 		})
 	}
+
 	all.Wait()
 	return float64(answered.Load()) / time.Since(began).Seconds(), errors.Join(errs...)
 }
@@ -130,6 +141,7 @@ func (u *users) ask(ctx context.Context, rate float64, warm, d time.Duration) (p
 	note := func(took time.Duration, counts bool, err error) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -137,15 +149,20 @@ func (u *users) ask(ctx context.Context, rate float64, warm, d time.Duration) (p
 			times = append(times, took)
 		}
 	}
+
 	var all sync.WaitGroup
-	began, login := time.Now(), time.Duration(0)
+	began := time.Now()
+	login := time.Duration(0)
 	for at := time.Duration(0); at < warm+d && ctx.Err() == nil; at += time.Duration(rand.ExpFloat64() / rate * float64(time.Second)) {
-		due, user, counts := began.Add(at), rand.N(honest), at >= warm
+		due := began.Add(at)
+		user := rand.N(honest)
+		counts := at >= warm
 		time.Sleep(time.Until(due))
 		all.Go(func() {
 			err := u.request(ctx, user)
 			note(time.Since(due), counts, err)
 		})
+
 		if at >= login {
 			login += loginEvery
 			all.Go(func() {
@@ -157,9 +174,11 @@ func (u *users) ask(ctx context.Context, rate float64, warm, d time.Duration) (p
 			})
 		}
 	}
+
 	all.Wait()
 	if len(times) == 0 {
 		return 0, append(errs, errors.New("no request was made"))
 	}
+
 	return float64(stats.Quantile(times, 0.99)), errs
 }

@@ -33,15 +33,18 @@ func role(s server) child.Role {
 		debug.SetGCPercent(100)
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
+
 		var grown atomic.Int64
 		watchHeap := func() {
 			runtime.GC()
 			before := heap()
 			p.Tell("ready")
+
 			for range time.Tick(5 * time.Millisecond) {
 				grown.Store(max(grown.Load(), heap()-before))
 			}
 		}
+
 		go func() { fail(s(p.Args[0], p.Args[1], func() { go watchHeap() })) }()
 		for {
 			if _, err := p.Hear(ctx); err != nil {
@@ -72,6 +75,7 @@ func servePlain(addr, dir string, ready func()) error {
 	if err != nil {
 		return err
 	}
+
 	ready()
 	path := filepath.Join(dir, "plain")
 	return http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -84,6 +88,7 @@ func servePlain(addr, dir string, ready func()) error {
 		default:
 			http.ServeFile(w, r, path)
 		}
+
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
@@ -95,6 +100,7 @@ func store(path string, content io.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = io.Copy(f, content)
 	return errors.Join(err, f.Sync(), f.Close())
 }

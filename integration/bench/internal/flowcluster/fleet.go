@@ -30,19 +30,26 @@ func (b bench) withFleet(ctx context.Context, n int, c silo.Config, use func(fle
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c.Grains, c.DataDir, c.Logger = graphs.Grains(), dir, slog.New(slog.NewTextHandler(b.Progress, &slog.HandlerOptions{Level: slog.LevelError}))
+
+	c.Grains = graphs.Grains()
+	c.DataDir = dir
+	c.Logger = slog.New(slog.NewTextHandler(b.Progress, &slog.HandlerOptions{Level: slog.LevelError}))
 	all, err := rig.OverTCP(n, c)
 	if err != nil {
 		return err
 	}
 	defer all.Kill()
+
 	if err := all.Start(ctx); err != nil {
 		return err
 	}
+
 	f := fleet{silos: all.Silos}
-	if f.client, err = all.Connect(ctx, cluster.Config{Grains: graphs.Shared(), HeapFloor: -1}); err != nil {
+	f.client, err = all.Connect(ctx, cluster.Config{Grains: graphs.Shared(), HeapFloor: -1})
+	if err != nil {
 		return err
 	}
+
 	return errors.Join(use(f), f.client.Close())
 }
 
@@ -50,9 +57,11 @@ func (b bench) withFleet(ctx context.Context, n int, c silo.Config, use func(fle
 func until(ctx context.Context, what string, every time.Duration, done func(context.Context) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
+
 	for ; ; time.Sleep(every) {
 		ok, err := done(ctx)
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		err = cmp.Or(err, ctx.Err())
+		if err != nil {
 			return fmt.Errorf("waiting until %s: %w", what, err)
 		}
 		if ok {
@@ -73,5 +82,6 @@ func timed(n int, do func(i int) error) (took times, err error) {
 		err = do(i)
 		took.since(began)
 	}
+
 	return took, err
 }

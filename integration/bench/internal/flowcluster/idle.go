@@ -21,10 +21,12 @@ const inUse = 100
 func (b bench) idleVariables(ctx context.Context) error {
 	n := b.largest()
 	b.Say("%d variables on one silo", n)
+
 	return b.withFleet(ctx, 1, silo.Config{IdleAfter: b.idle}, func(f fleet) error {
 		s := f.silos[0]
 		items := []string{"bread", "cheese", "olives"}
 		write := func(ctx context.Context, i int) error { return graphs.Carts.At(s, int64(i)).Add(ctx, items...) }
+
 		read := func(i int) error {
 			got, err := graphs.Carts.At(s, int64(i)).Len(ctx)
 			if err == nil && got != len(items) {
@@ -32,9 +34,11 @@ func (b bench) idleVariables(ctx context.Context) error {
 			}
 			return err
 		}
+
 		if err := rig.Each(ctx, n, 256, write); err != nil {
 			return err
 		}
+
 		// The first variables in use were made among all others, and keep the pages of the heap in use that those have left.
 		var heap [2]runtime.MemStats
 		for offset := range heap {
@@ -45,9 +49,11 @@ func (b bench) idleVariables(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+
 			runtime.GC()
 			runtime.ReadMemStats(&heap[offset])
 		}
+
 		b.AtMost(fmt.Sprintf("%d variables, 1 %% in use: live heap of the process, MB", n), float64(max(heap[0].HeapAlloc, heap[1].HeapAlloc))/1e6, 200)
 		b.Figure("its pages in use, right after all variables were made, MB", float64(heap[0].HeapInuse)/1e6)
 		b.AtMost("its pages in use, when another 1 % is in use, MB", float64(heap[1].HeapInuse)/1e6, 200)
@@ -63,9 +69,11 @@ func (b bench) idleVariables(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+
 			b.Beside(use.bare, "first "+use.name+" of an idle variable: p50", stats.Quantile(took, 0.5)*1e6, use.most)
 			b.Figure("first "+use.name+" of an idle variable: p99, ms", stats.Quantile(took, 0.99))
 		}
+
 		return nil
 	})
 }

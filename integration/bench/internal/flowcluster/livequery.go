@@ -34,6 +34,7 @@ func (b bench) liveQueries(ctx context.Context) error {
 		Title:   fmt.Sprintf("from a write until a live query over a set shows it in its page of %d, three silos, p50 in ms", pageSize),
 		Columns: report.Row{"reader", fmt.Sprint(sizes[0], " elements"), fmt.Sprint(sizes[1], " elements")},
 	}
+
 	b.Sections = append(b.Sections, s)
 	return b.withFleet(ctx, 3, silo.Config{}, func(f fleet) error {
 		for i, r := range []struct {
@@ -45,10 +46,13 @@ func (b bench) liveQueries(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			small, large := stats.Quantile(took[0], 0.5), stats.Quantile(took[1], 0.5)
+
+			small := stats.Quantile(took[0], 0.5)
+			large := stats.Quantile(took[1], 0.5)
 			s.Rows = append(s.Rows, report.Row{r.name, report.Number(small), report.Number(large)})
 			b.AtMost("live query, "+r.name+": a change, large set / small set", large/small, mostNoise)
 		}
+
 		return nil
 	})
 }
@@ -62,28 +66,36 @@ func (b bench) changeUnder(ctx context.Context, f fleet, open liveReader, firstK
 		for n := range all {
 			all[n] = int64(n)
 		}
+
 		if err := graphs.Numbers.At(f.silos[0], firstKey+int64(i)).Add(ctx, all...); err != nil {
 			return took, err
 		}
+
 		await, stop, err := open(ctx, f, firstKey+int64(i))
 		if err != nil {
 			return took, err
 		}
 		defer stop()
+
 		if err := await(size); err != nil {
 			return took, err
 		}
+
 		next[i] = await
 	}
+
 	for n := range b.samples {
 		for i, size := range sizes {
-			set, began := graphs.Numbers.At(f.client, firstKey+int64(i)), time.Now()
+			set := graphs.Numbers.At(f.client, firstKey+int64(i))
+			began := time.Now()
 			if err := set.Add(ctx, int64(size+n)); err != nil {
 				return took, err
 			}
+
 			err := next[i](size + 1)
 			took[i].since(began)
-			if err = cmp.Or(err, set.Remove(ctx, int64(size+n))); err != nil {
+			err = cmp.Or(err, set.Remove(ctx, int64(size+n)))
+			if err != nil {
 				return took, err
 			}
 			if err := next[i](size); err != nil {
@@ -91,6 +103,7 @@ func (b bench) changeUnder(ctx context.Context, f fleet, open liveReader, firstK
 			}
 		}
 	}
+
 	return took, nil
 }
 
@@ -114,20 +127,25 @@ func readEvents(ctx context.Context, f fleet, key int64) (func(total int) error,
 		request.Header.Set("Accept", "text/event-stream")
 		response, err = server.Client().Do(request)
 	}
+
 	if err != nil {
 		server.Close()
 		return nil, nil, err
 	}
+
 	lines := bufio.NewScanner(response.Body)
 	next := func(total int) error {
 		last := response.Status
 		for lines.Scan() {
-			if last = cmp.Or(lines.Text(), last); strings.Contains(last, fmt.Sprintf(`"total":%d,`, total)) {
+			last = cmp.Or(lines.Text(), last)
+			if strings.Contains(last, fmt.Sprintf(`"total":%d,`, total)) {
 				return nil
 			}
 		}
+
 		return fmt.Errorf("the events have ended: %s", last)
 	}
+
 	return next, func() {
 		_ = response.Body.Close() // It was only read.
 		server.Close()

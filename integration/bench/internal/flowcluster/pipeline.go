@@ -41,13 +41,16 @@ func (b bench) withPipeline(ctx context.Context, use func(context.Context, *pipe
 	return b.withFleet(ctx, 3, silo.Config{}, func(f fleet) error {
 		var watcher sync.WaitGroup
 		defer watcher.Wait()
+
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
+
 		p := &pipeline{fleet: f, awaited: map[int64]chan struct{}{}}
 		watcher.Go(func() { fail(p.watch(ctx)) })
 		if err := graphs.Known.On(f.silos[0]).Add(ctx, consecutive(0, graphs.Classes)...); err != nil {
 			return err
 		}
+
 		return use(ctx, p)
 	})
 }
@@ -70,6 +73,7 @@ func (p *pipeline) watch(ctx context.Context) error {
 	arrived := func(all []int64, sign int64) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		for _, n := range all {
 			if c, ok := p.awaited[sign*n]; ok {
 				close(c)
@@ -77,6 +81,7 @@ func (p *pipeline) watch(ctx context.Context) error {
 			}
 		}
 	}
+
 	for c, err := range dataflow.On(p.silos[2], graphs.Result).Watch(ctx) {
 		if err != nil {
 			return err
@@ -84,22 +89,29 @@ func (p *pipeline) watch(ctx context.Context) error {
 		arrived(c.Born, +1)
 		arrived(c.Died, -1)
 	}
+
 	return nil
 }
 
 // change adds or removes numbers in one write, and returns when the view shows that.
 func (p *pipeline) change(ctx context.Context, key int, numbers []int64, add bool) error {
-	set, shown := graphs.Numbers.At(p.silos[0], int64(key)), make(chan struct{})
-	write, awaited := set.Add, numbers[0]
+	set := graphs.Numbers.At(p.silos[0], int64(key))
+	shown := make(chan struct{})
+	write := set.Add
+	awaited := numbers[0]
 	if !add {
-		write, awaited = set.Remove, -awaited
+		write = set.Remove
+		awaited = -awaited
 	}
+
 	p.mu.Lock()
 	p.awaited[awaited] = shown
 	p.mu.Unlock()
+
 	if err := write(ctx, numbers...); err != nil {
 		return err
 	}
+
 	select {
 	case <-shown:
 		return nil
@@ -121,6 +133,7 @@ func (p *pipeline) fill(ctx context.Context, n int) error {
 	if got, err := dataflow.On(p.silos[2], graphs.Result).Len(ctx); err != nil || got != n {
 		return errors.Join(fmt.Errorf("the view has %d elements, not %d", got, n), err)
 	}
+
 	return nil
 }
 
@@ -135,10 +148,12 @@ func (p *pipeline) steady(ctx context.Context, last time.Duration, took *times) 
 			if err := p.change(ctx, key, consecutive(fresh+i, 1), n%2 == 0); err != nil {
 				return err
 			}
+
 			p.mu.Lock()
 			took.since(began)
 			p.mu.Unlock()
 		}
+
 		return nil
 	})
 }
@@ -156,8 +171,10 @@ func (p *pipeline) flood(ctx context.Context, last time.Duration, writers, size 
 				}
 			}
 		}
+
 		return nil
 	})
+
 	*rates = append(*rates, float64(changes.Load())/time.Since(start).Seconds())
 	return err
 }

@@ -20,18 +20,22 @@ func TestHelp(t *testing.T) {
 
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
+
 	fresh := func() *report.Run { return &report.Run{Dir: t.TempDir(), Progress: io.Discard} }
 	r := fresh()
 	require.NoError(t, run{r, plan{clocks: 20, period: time.Second, periods: 2}}.reminders(t.Context()))
 	require.Len(t, r.Bars, 6)
+
 	for _, b := range r.Bars[3:5] {
 		require.True(t, b.OK, "%+v", b)
 	}
+
 	r = fresh()
 	require.NoError(t, run{r, plan{rounds: 1, round: 50 * time.Millisecond}}.publishing(t.Context()))
 	r.Dir = t.TempDir() // as for each part
 	require.NoError(t, run{r, plan{rounds: 1, round: 50 * time.Millisecond}}.events(t.Context()))
 	require.GreaterOrEqual(t, len(r.Bars), 4) // one more with the build tag faults
+
 	r = fresh()
 	require.NoError(t, run{r, plan{rounds: 1, round: 50 * time.Millisecond}}.saves(t.Context()))
 	require.Len(t, r.Bars, 3)

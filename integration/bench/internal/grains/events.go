@@ -48,10 +48,12 @@ func (r run) events(ctx context.Context) error {
 		return err
 	}
 	defer stop()
+
 	var own, bare side
 	if err := r.live(ctx, url, js, &own, &bare); err != nil {
 		return err
 	}
+
 	singly := side{stored: own.stored}
 	for round := range r.rounds {
 		if usual := os.Getenv(tuning.Variable); tuning.Set(usual+" SeriesTime=0") == nil { // only with the build tag faults
@@ -59,17 +61,21 @@ func (r run) events(ctx context.Context) error {
 				return err
 			}
 		}
+
 		if err := errors.Join(own.backlogOfGrains(ctx, url), bare.backlogOfConsumer(ctx, url, fmt.Sprint("backlog-", round))); err != nil {
 			return err
 		}
 	}
+
 	r.Say("events: measured, with backlogs of %d for grains and %d for the consumer", own.stored, bare.stored)
 	r.AtLeast("events to grains ÷ a bare consumer, steady", stats.Ratio(own.steady, bare.steady), 0.5)
 	r.AtLeast("events to grains ÷ a bare consumer, of a backlog", stats.Ratio(own.backlog, bare.backlog), 0.5)
 	r.AtMost("a lone event's arrival ÷ its publish", stats.Ratio(own.arrival, own.publish), 3)
+
 	if len(singly.backlog) > 0 {
 		r.AtLeast("a backlog with series ÷ without", stats.Ratio(own.backlog, singly.backlog), 1.05)
 	}
+
 	row := func(name string, show func(float64) string, own, bare []float64) report.Row {
 		return report.Row{name, show(stats.Median(own)), show(stats.Median(bare))}
 	}
@@ -83,6 +89,7 @@ func (r run) events(ctx context.Context) error {
 			row("from its start to the arrival", report.Nanos, own.arrival, bare.arrival),
 		},
 	})
+
 	return nil
 }
 
@@ -93,11 +100,13 @@ func (r run) live(ctx context.Context, url string, js jetstream.JetStream, own, 
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	stop, err := consume(ctx, url, "live")
 	if err != nil {
 		return err
 	}
 	defer stop()
+
 	toGrain := func(ctx context.Context, key int) error {
 		return clocks.Beats.At(c.Silos[key%len(c.Silos)], int64(key)).Publish(ctx, time.Now().UnixNano())
 	}
@@ -105,6 +114,7 @@ func (r run) live(ctx context.Context, url string, js jetstream.JetStream, own, 
 		_, err := js.Publish(ctx, fmt.Sprint("bare.", key), binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
 		return err
 	}
+
 	for range r.rounds {
 		if err := errors.Join(own.load(ctx, r.round, toGrain), bare.load(ctx, r.round, toConsumer)); err != nil {
 			return err
@@ -113,6 +123,7 @@ func (r run) live(ctx context.Context, url string, js jetstream.JetStream, own, 
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -123,10 +134,12 @@ func (s *side) load(ctx context.Context, d time.Duration, publish publishing) er
 	if _, err := rate(ctx, publishers, d, func(ctx context.Context, _ int) error { return publish(ctx, int(sent.Add(1)%listeners)) }); err != nil {
 		return err
 	}
+
 	delays, err := clocks.Heard.Take(ctx, int(sent.Load()))
 	if err != nil {
 		return err
 	}
+
 	s.steady = append(s.steady, float64(len(delays))/time.Since(began).Seconds())
 	s.stored, s.delay = s.stored+len(delays), append(s.delay, stats.Median(delays))
 	return nil
@@ -140,13 +153,16 @@ func (s *side) lone(ctx context.Context, d time.Duration, publish publishing) er
 		if err := publish(ctx, s.stored%listeners); err != nil {
 			return err
 		}
+
 		took = append(took, float64(time.Since(began)))
 		delay, err := clocks.Heard.Take(ctx, 1)
 		if err != nil {
 			return err
 		}
+
 		delays = append(delays, delay...)
 	}
+
 	s.publish, s.arrival = append(s.publish, stats.Median(took)), append(s.arrival, stats.Median(delays))
 	return nil
 }
@@ -158,11 +174,13 @@ func (s *side) backlogOfGrains(ctx context.Context, url string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	for key := range int64(listeners) { // all slots are served, and the grains are in memory, as in the other loads
 		if err := clocks.GetListener(c.Silos[0], key).Listen(ctx); err != nil {
 			return err
 		}
 	}
+
 	began := time.Now()
 	close(open)
 	return s.drain(ctx, began)
@@ -175,6 +193,7 @@ func (s *side) backlogOfConsumer(ctx context.Context, url, name string) error {
 		return err
 	}
 	defer stop()
+
 	return s.drain(ctx, began)
 }
 
@@ -191,24 +210,32 @@ func consume(ctx context.Context, url, name string) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	defer func() {
 		if err != nil {
 			conn.Close()
 		}
 	}()
+
 	js, err := jetstream.New(conn)
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := js.CreateConsumer(ctx, "bare", jetstream.ConsumerConfig{Durable: name, AckPolicy: jetstream.AckExplicitPolicy})
 	if err != nil {
 		return nil, err
 	}
+
 	running, err := c.Consume(func(m jetstream.Msg) {
 		clocks.Heard.Add(int64(binary.BigEndian.Uint64(m.Data())))
 		_ = m.Ack() // it fails only without a connection, and then events are missed
 	})
-	return func() { running.Stop(); conn.Close() }, err
+
+	return func() {
+		running.Stop()
+		conn.Close()
+	}, err
 }
 
 // gated is a provider whose readers wait until open is closed, so that the start of the silos is not measured.

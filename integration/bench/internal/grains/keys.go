@@ -43,15 +43,19 @@ var Work = report.Benchmark{
 func (r run) keys(ctx context.Context) error {
 	each, rounds := 60, 5 // a sixteenth of the stream then has several times the events that are read ahead
 	if r.Short {
-		each, rounds = 20, 1
+		each = 20
+		rounds = 1
 	}
+
 	server, stop, err := broker(r.Dir, false)
 	if err != nil {
 		return err
 	}
 	defer stop()
+
 	section := &report.Section{Title: "Events a second to 999 keys, three silos", Columns: report.Row{"provider", "alone", "beside a key that fails"}}
 	r.Sections = append(r.Sections, section)
+
 	for _, name := range []string{"memory", "NATS"} {
 		r.Say("keys: %s", name)
 		var rates [2][]float64
@@ -60,16 +64,21 @@ func (r run) keys(ctx context.Context) error {
 			if name == "NATS" {
 				provider = natsstream.New(natsstream.Config{URL: server.ClientURL(), Prefix: "round" + strconv.Itoa(n)})
 			}
+
 			rate, err := deliverBacklog(ctx, provider, each, n%2 == 1)
 			if err != nil {
 				return err
 			}
+
 			rates[n%2] = append(rates[n%2], rate)
 		}
-		alone, beside := stats.Median(rates[0]), stats.Median(rates[1])
+
+		alone := stats.Median(rates[0])
+		beside := stats.Median(rates[1])
 		section.Rows = append(section.Rows, report.Row{name, report.Number(alone), report.Number(beside)})
 		r.AtLeast("events a second to other keys, with one of 1,000 failing for ever / without it, in "+name, beside/alone, 0.8)
 	}
+
 	return nil
 }
 
@@ -81,31 +90,40 @@ func deliverBacklog(ctx context.Context, provider grains.EventProvider, each int
 	var mu sync.Mutex
 	started, done := make(chan struct{}), make(chan struct{})
 	office := &inbox.Office{Name: "keys", Receive: func(_ context.Context, key, text string) error {
-		if <-started; key == "keys/0" {
+		<-started
+		if key == "keys/0" {
 			return errors.New("this key fails for ever")
 		}
+
 		n, err := strconv.Atoi(text)
 		mu.Lock()
 		defer mu.Unlock()
+
 		if n == got[key] {
-			if got[key]++; left.Add(-1) == 0 {
+			got[key]++
+			if left.Add(-1) == 0 {
 				close(done)
 			}
 		}
+
 		return err
 	}}
 	defer office.Open()()
+
 	if err := fill(ctx, provider, office, each, failing); err != nil {
 		return 0, err
 	}
+
 	runtime.GC()
 	c, err := rig.Start(ctx, 3, silo.Config{Grains: inbox.Grains(), Streams: provider})
 	began := time.Now()
 	close(started)
+
 	if err != nil {
 		return 0, err
 	}
 	defer c.Kill()
+
 	select {
 	case <-done:
 		return float64((manyKeys-1)*each) / time.Since(began).Seconds(), nil
@@ -123,6 +141,7 @@ func fill(ctx context.Context, provider grains.EventProvider, office *inbox.Offi
 		return err
 	}
 	defer log.Close(ctx)
+
 	errs := make([]error, manyKeys)
 	for n := 0; n < each && errors.Join(errs...) == nil; n++ {
 		var round sync.WaitGroup
@@ -133,7 +152,9 @@ func fill(ctx context.Context, provider grains.EventProvider, office *inbox.Offi
 				})
 			}
 		}
+
 		round.Wait()
 	}
+
 	return errors.Join(errs...)
 }

@@ -22,12 +22,14 @@ func (r run) reminders(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	began := time.Now()
 	if err := rig.Each(ctx, r.clocks, 64, func(ctx context.Context, i int) error {
 		return clocks.SetClockStrike(ctx, clocks.GetClock(c.Silos[i%len(c.Silos)], int64(i)), grains.Each(r.period))
 	}); err != nil {
 		return fmt.Errorf("set the reminders: %w", err)
 	}
+
 	setting := time.Since(began)
 	r.Say("%d reminders set in %v", r.clocks, setting.Round(time.Millisecond))
 
@@ -37,15 +39,18 @@ func (r run) reminders(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	quiet := clocks.Strikes.Sum()
 	c.Kill(0)
 	if err := backoff.Wait(ctx, 2*span); err != nil {
 		return err
 	}
+
 	all := clocks.Strikes.Sum()
 	if len(quiet.Late) == 0 {
 		return errors.New("no reminder was delivered")
 	}
+
 	rate := float64(quiet.Ticks) / span.Seconds()
 	latest := slices.Max(quiet.Late)
 	r.Sections = append(r.Sections, &report.Section{
@@ -58,12 +63,14 @@ func (r run) reminders(ctx context.Context) (err error) {
 			{"ticks that were left out, and the next said so", quiet.Missed, all.Missed - quiet.Missed},
 		},
 	})
+
 	r.Figure("reminders set a second", float64(r.clocks)/setting.Seconds())
 	r.Figure("ticks a second", rate)
 	r.AtMost("the latest tick ÷ the latest of a bare timer", latest.Seconds()/bare.Seconds(), 20)
 	r.AtMost("reminders without a tick", float64(r.clocks-all.Clocks), 0)
 	r.AtMost("ticks lost", float64(all.Lost), 0)
 	r.AtMost("ticks that came twice, the most of one reminder", float64(all.MostDup), 1)
+
 	return nil
 }
 
@@ -78,5 +85,6 @@ func bareTimer(ctx context.Context, span time.Duration) (latest time.Duration, _
 		}
 		latest = max(latest, time.Since(due))
 	}
+
 	return latest, nil
 }

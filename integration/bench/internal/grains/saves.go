@@ -60,6 +60,7 @@ func backends(ctx context.Context, dir string) (all []backend, err error) {
 		}
 		all = append(all, b)
 	}
+
 	return all, nil
 }
 
@@ -68,10 +69,12 @@ func localBackend(_ context.Context, dir string) (backend, error) {
 	if err != nil {
 		return backend{}, err
 	}
+
 	db, err := pebble.Open(filepath.Join(dir, "pebble"), &pebble.Options{Logger: silent{}})
 	if err != nil {
 		return backend{}, err
 	}
+
 	return backend{"on the disk of one silo, beside pebble", store, func(_ context.Context, i int, v []byte) error {
 		return db.Set(fmt.Append(nil, i), v, pebble.Sync)
 	}, func() error { return errors.Join(store.Close(), db.Close()) }}, nil
@@ -88,24 +91,33 @@ func natsBackend(ctx context.Context, dir string) (backend, error) {
 	if err != nil {
 		return backend{}, err
 	}
+
 	conn, err := nats.Connect(s.ClientURL())
 	if err != nil {
 		return backend{}, err
 	}
+
 	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute)) // a caller may wait for the fsyncs of all others
 	if err != nil {
 		return backend{}, err
 	}
+
 	var buckets [2]jetstream.KeyValue
 	for i, name := range []string{"grains", "bare"} {
-		if buckets[i], err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: name}); err != nil {
+		buckets[i], err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: name})
+		if err != nil {
 			return backend{}, err
 		}
 	}
+
 	return backend{"in NATS, beside a put into a bucket", natskv.New(buckets[0]), func(ctx context.Context, i int, v []byte) error {
 		_, err := buckets[1].Put(ctx, fmt.Sprint(i), v)
 		return err
-	}, func() error { conn.Close(); stop(); return nil }}, nil
+	}, func() error {
+		conn.Close()
+		stop()
+		return nil
+	}}, nil
 }
 
 // nothing is a state machine that keeps nothing.
@@ -121,10 +133,12 @@ func ledgerBackend(_ context.Context, dir string) (backend, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return backend{}, err
 	}
+
 	log, err := raftwal.Open(dir)
 	if err != nil {
 		return backend{}, err
 	}
+
 	config := raft.DefaultConfig()
 	config.LocalID, config.Logger = "a", hclog.NewNullLogger()
 	addr, transport := raft.NewInmemTransport("")
@@ -135,11 +149,13 @@ func ledgerBackend(_ context.Context, dir string) (backend, error) {
 	if err := r.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: addr}}}).Error(); err != nil {
 		return backend{}, err
 	}
+
 	select {
 	case <-r.LeaderCh():
 	case <-time.After(20 * time.Second):
 		return backend{}, errors.New("raft has no leader")
 	}
+
 	return backend{"in the ledger, beside an entry of hashicorp/raft", nil, func(_ context.Context, _ int, v []byte) error {
 		return r.Apply(v, time.Minute).Error()
 	}, func() error { return errors.Join(r.Shutdown().Error(), log.Close()) }}, nil
@@ -155,6 +171,7 @@ func timed(ctx context.Context, d time.Duration, p put) (rateOf float64, p99 tim
 		took[i] = append(took[i], time.Since(began))
 		return err
 	})
+
 	return rateOf, stats.Quantile(slices.Concat(took...), 0.99), err
 }
 
@@ -164,40 +181,66 @@ func (r run) saves(ctx context.Context) (err error) {
 	for _, b := range all {
 		defer func() { err = errors.Join(err, b.close()) }()
 	}
+
 	if err != nil {
 		return err
 	}
+
 	table := &report.Section{Title: fmt.Sprintf("saves of %d bytes by %d grains at a time", valueSize, savers), Columns: saveColumns}
 	for i, b := range all {
-		s, err := silo.Start(ctx, silo.Config{Grains: clocks.Grains(), States: b.provider, DataDir: filepath.Join(r.Dir, fmt.Sprint("silo-", i)), Network: silo.NewNetwork(), Advertise: "alone:1", Logger: rig.Quiet})
+		s, err := silo.Start(ctx, silo.Config{
+			Grains:    clocks.Grains(),
+			States:    b.provider,
+			DataDir:   filepath.Join(r.Dir, fmt.Sprint("silo-", i)),
+			Network:   silo.NewNetwork(),
+			Advertise: "alone:1",
+			Logger:    rig.Quiet,
+		})
 		if err != nil {
 			return err
 		}
+
 		stop := sync.OnceValue(func() error { return s.Stop(context.WithoutCancel(ctx)) })
 		defer stop()
+
 		save := func(ctx context.Context, i int, v []byte) error { return clocks.GetSafe(s, int64(i)).Keep(ctx, v) }
 		if _, _, err := timed(ctx, r.round/4, save); err != nil { // grains are activated
 			return fmt.Errorf("save %s: %w", b.name, err)
 		}
+
 		var ours, bare, late, bareLate []float64
 		for range r.rounds {
 			o, l, err := timed(ctx, r.round, save)
 			if err != nil {
 				return fmt.Errorf("save %s: %w", b.name, err)
 			}
+
 			a, m, err := timed(ctx, r.round, b.bare)
 			if err != nil {
 				return fmt.Errorf("put %s: %w", b.name, err)
 			}
-			ours, bare, late, bareLate = append(ours, o), append(bare, a), append(late, l.Seconds()), append(bareLate, m.Seconds())
+
+			ours = append(ours, o)
+			bare = append(bare, a)
+			late = append(late, l.Seconds())
+			bareLate = append(bareLate, m.Seconds())
 		}
-		table.Rows = append(table.Rows, report.Row{b.name, report.Number(stats.Median(ours)), seconds(stats.Median(late)), report.Number(stats.Median(bare)), seconds(stats.Median(bareLate))})
+
+		table.Rows = append(table.Rows, report.Row{
+			b.name,
+			report.Number(stats.Median(ours)),
+			seconds(stats.Median(late)),
+			report.Number(stats.Median(bare)),
+			seconds(stats.Median(bareLate)),
+		})
+
 		r.AtLeast("saves "+b.name, stats.Ratio(ours, bare), 0.7)
 		r.Say("saves %s: measured", b.name)
 		if err := stop(); err != nil {
 			return err
 		}
 	}
+
 	r.Sections = append(r.Sections, table)
 	return nil
 }

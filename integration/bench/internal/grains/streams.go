@@ -25,16 +25,30 @@ const publishers = 256
 
 // broker starts a server of NATS with its data in dir. One that syncs acknowledges only what its disk has.
 func broker(dir string, syncs bool) (s *server.Server, stop func(), err error) {
-	s, err = server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true, JetStream: true, StoreDir: dir, SyncAlways: syncs})
+	s, err = server.NewServer(&server.Options{
+		Host:       "127.0.0.1",
+		Port:       server.RANDOM_PORT,
+		NoLog:      true,
+		NoSigs:     true,
+		JetStream:  true,
+		StoreDir:   dir,
+		SyncAlways: syncs,
+	})
 	if err != nil {
 		return nil, nil, err
 	}
+
 	s.Start()
-	stop = func() { s.Shutdown(); s.WaitForShutdown() }
+	stop = func() {
+		s.Shutdown()
+		s.WaitForShutdown()
+	}
+
 	if !s.ReadyForConnections(20 * time.Second) {
 		stop()
 		return nil, nil, errors.New("the server of NATS does not start")
 	}
+
 	return s, stop, nil
 }
 
@@ -51,9 +65,11 @@ func rate(ctx context.Context, callers int, d time.Duration, publish func(ctx co
 				}
 				done.Add(1)
 			}
+
 			return nil
 		})
 	}
+
 	err := g.Wait()
 	return float64(done.Load()) / time.Since(began).Seconds(), err
 }
@@ -64,20 +80,28 @@ func (r run) bareStream(ctx context.Context) (url string, _ jetstream.JetStream,
 	if err != nil {
 		return "", nil, nil, err
 	}
+
 	conn, err := nats.Connect(s.ClientURL())
 	if err != nil {
 		end()
 		return "", nil, nil, err
 	}
-	stop = func() { conn.Close(); end() }
+
+	stop = func() {
+		conn.Close()
+		end()
+	}
+
 	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute)) // a caller may wait for the fsyncs of all others
 	if err == nil {
 		_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: "bare", Subjects: []string{"bare.*"}})
 	}
+
 	if err != nil {
 		stop()
 		return "", nil, nil, err
 	}
+
 	return s.ClientURL(), js, stop, nil
 }
 
@@ -88,11 +112,13 @@ func (r run) publishing(ctx context.Context) (err error) {
 		return err
 	}
 	defer stop()
+
 	c, err := start(ctx, natsstream.New(natsstream.Config{URL: url}))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	data := make([]byte, 10) // as large as a beat
 	var bare, own []float64
 	for range r.rounds {
@@ -103,16 +129,21 @@ func (r run) publishing(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("publish to bare JetStream: %w", err)
 		}
+
 		o, err := rate(ctx, publishers, r.round, func(ctx context.Context, i int) error {
 			return clocks.Unheard.At(c.Silos[i%len(c.Silos)], int64(-1-i)).Publish(ctx, time.Now().UnixNano())
 		})
 		if err != nil {
 			return fmt.Errorf("publish: %w", err)
 		}
-		bare, own = append(bare, b), append(own, o)
+
+		bare = append(bare, b)
+		own = append(own, o)
 	}
+
 	r.Say("publishing: measured")
 	r.AtLeast("publishing, times the rate of bare JetStream", stats.Ratio(own, bare), 0.7)
+
 	r.Sections = append(r.Sections, &report.Section{
 		Title: "publishing, to a server that syncs each event", Columns: report.Row{"", "a second"},
 		Rows: []report.Row{
@@ -120,5 +151,6 @@ func (r run) publishing(ctx context.Context) (err error) {
 			{"grains/stream", report.Number(stats.Median(own))},
 		},
 	})
+
 	return nil
 }

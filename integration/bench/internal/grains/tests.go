@@ -17,16 +17,19 @@ func roundTrip() float64 {
 	const n = 500_000
 	there, back := make(chan int), make(chan int)
 	defer close(there)
+
 	go func() {
 		for v := range there {
 			back <- v
 		}
 	}()
+
 	began := time.Now()
 	for i := range n {
 		there <- i
 		<-back
 	}
+
 	return time.Since(began).Seconds() / n
 }
 
@@ -37,6 +40,7 @@ func (r run) tests(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.Figure("three silos start under synctest, ms of real time", 1000*start["seconds"])
 	r.AtMost("that start ÷ 1,000 round trips over channels", start["seconds"]/(1e3*roundTrip()), 40)
 	var took, bare []float64
@@ -47,10 +51,12 @@ func (r run) tests(ctx context.Context) error {
 		}
 		took, bare = append(took, bank["elapsed"]), append(bare, 1e6*roundTrip())
 	}
+
 	ratio := stats.Ratio(took, bare)
 	r.Figure("the bank's tests with ten fault schedules, s", stats.Median(took))
 	r.AtMost("those tests ÷ a million round trips over channels", ratio, 20)
 	r.Say("tests: measured")
+
 	return nil
 }
 
@@ -60,11 +66,13 @@ func (r run) postgres(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	const name = "in PostgreSQL, beside an UPDATE"
 	r.Sections = append(r.Sections, &report.Section{
 		Title: "saves in PostgreSQL", Columns: saveColumns,
 		Rows: []report.Row{{name, report.Number(f["saves"]), seconds(f["saves-p99"]), report.Number(f["bare"]), seconds(f["bare-p99"])}},
 	})
+
 	r.AtLeast("saves "+name, f["ratio"], 0.7)
 	r.Say("saves %s: measured", name)
 	return nil

@@ -79,19 +79,25 @@ func (p plan) inTurns(rounds int, stderr io.Writer, part func(n int, take note) 
 				if i == len(all) {
 					all = append(all, &figure{name, k, make([]float64, len(p.sizes))})
 				}
+
 				at := [2]int{i, size}
 				taken[at] = append(taken[at], value)
-				if all[i].values[size] = stats.Median(taken[at]); k == bounded {
+				all[i].values[size] = stats.Median(taken[at])
+
+				if k == bounded {
 					all[i].values[size] = slices.Max(taken[at])
 				}
+
 				i++
 			})
 			if err != nil {
 				return nil, fmt.Errorf("with %d: %w", n, err)
 			}
+
 			debug.FreeOSMemory()
 		}
 	}
+
 	return all, nil
 }
 
@@ -107,18 +113,22 @@ func (p plan) measure(ctx context.Context, r *report.Run) error {
 		}
 		all = append(all, some...)
 	}
+
 	s := &report.Section{Title: "with so many keys, elements or states", Columns: report.Row{"measured"}}
 	for _, n := range p.sizes {
 		s.Columns = append(s.Columns, n)
 	}
+
 	for _, f := range all {
 		row := report.Row{f.name}
 		for _, v := range f.values {
 			row = append(row, fmt.Sprintf("%.3g", v))
 		}
+
 		s.Rows = append(s.Rows, row)
 		f.require(r)
 	}
+
 	r.Sections = append(r.Sections, s)
 	return nil
 }

@@ -27,11 +27,13 @@ func (p plan) states(ctx context.Context, n int, results string, take note) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	t, err := startCluster(ctx, dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, t.shutDown()) }()
+
 	if err := rig.Each(ctx, (n+block-1)/block, atOnce, func(ctx context.Context, i int) error {
 		return things.GetCell(t.Silos[0], things.Key(i*block)).Fill(ctx, min(block, int64(n-i*block)))
 	}); err != nil {
@@ -40,11 +42,13 @@ func (p plan) states(ctx context.Context, n int, results string, take note) (err
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	over := time.Now().Add(p.load)
 	var writing, looks int
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
+
 		for tick := time.NewTicker(10 * time.Millisecond); time.Now().Before(over); <-tick.C {
 			looks++
 			if unfinished(filepath.Join(t.Configs[0].DataDir, "log", "snapshots")) {
@@ -52,7 +56,9 @@ func (p plan) states(ctx context.Context, n int, results string, take note) (err
 			}
 		}
 	}()
-	began, changes := time.Now(), 0
+
+	began := time.Now()
+	changes := 0
 	for ; time.Now().Before(over); changes += atOnce * 10 {
 		if err := rig.Each(ctx, atOnce*10, atOnce, func(ctx context.Context, _ int) error {
 			return things.GetCell(t.Silos[0], things.Key(rand.IntN(n))).Set(ctx, rand.Int64())
@@ -60,6 +66,7 @@ func (p plan) states(ctx context.Context, n int, results string, take note) (err
 			return fmt.Errorf("change the states: %w", err)
 		}
 	}
+
 	take("a change of a state, µs", flat, time.Since(began).Seconds()*1e6/float64(changes))
 	<-watched
 	take("time in which the silo writes a snapshot, %", share, 100*float64(writing)/float64(looks))
@@ -67,11 +74,12 @@ func (p plan) states(ctx context.Context, n int, results string, take note) (err
 	if err != nil {
 		return err
 	}
+
 	take("the data directory, MB", grows, float64(size)/1e6)
 	return nil
 }
 
-// unfinished says whether a snapshot is being written.
+// unfinished reports whether a snapshot is being written.
 func unfinished(dir string) bool {
 	entries, _ := os.ReadDir(dir) // there is none before the first
 	for _, e := range entries {
@@ -79,6 +87,7 @@ func unfinished(dir string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -90,13 +99,16 @@ func bytesIn(dir string) (sum int64, err error) {
 		if err != nil || e.IsDir() {
 			return err
 		}
+
 		info, err := e.Info()
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
+
 		if err == nil {
 			sum += info.Size()
 		}
+
 		return err
 	})
 }

@@ -46,9 +46,12 @@ func startCluster(ctx context.Context, dir string) (t *benchCluster, err error) 
 	if err := t.Start(ctx, 0); err != nil {
 		return nil, err
 	}
-	if t.client, err = t.Connect(ctx, cluster.Config{Grains: things.Shared()}); err != nil {
+
+	t.client, err = t.Connect(ctx, cluster.Config{Grains: things.Shared()})
+	if err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
+
 	return t, nil
 }
 
@@ -64,12 +67,14 @@ func populate(ctx context.Context, n int) (*benchCluster, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = rig.Each(ctx, n, atOnce, func(ctx context.Context, i int) error {
 		return things.Crowd.At(t.Silos[0], things.Key(i)).Add(ctx, 1)
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make the variables: %w", err), t.shutDown())
 	}
+
 	runtime.GC() // what was left over by making them is not part of what is measured
 	return t, nil
 }
@@ -84,9 +89,11 @@ func (t *benchCluster) list(ctx context.Context, n int) (time.Duration, error) {
 		}
 		found++
 	}
+
 	if found != n {
 		return 0, fmt.Errorf("%d keys are listed, there are %d", found, n)
 	}
+
 	return time.Since(began), nil
 }
 
@@ -99,11 +106,13 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 		writes           []time.Duration // while a silo fetched variables
 		longest          time.Duration   // of all writes, also while it compared them afterwards
 	)
+
 	defer func() {
 		if t != nil {
 			err = errors.Join(err, t.shutDown())
 		}
 	}()
+
 	for len(joining) == 0 || len(writes) < p.writes { // few keys are fetched quickly, and need more clusters
 		if t != nil {
 			left := t
@@ -112,27 +121,36 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 				return err
 			}
 		}
-		if t, err = populate(ctx, n); err != nil {
+
+		t, err = populate(ctx, n)
+		if err != nil {
 			return err
 		}
+
 		took, err := t.list(ctx, n)
 		if err != nil {
 			return err
 		}
+
 		listing = append(listing, took)
 		began := time.Now()
 		some, most, err := t.joined(ctx, n)
 		if err != nil {
 			return err
 		}
+
 		joining = append(joining, time.Since(began))
-		writes, longest = append(writes, some...), max(longest, most)
+		writes = append(writes, some...)
+		longest = max(longest, most)
 		first, later, err := t.followAll(ctx, p.changes)
 		if err != nil {
 			return err
 		}
-		firsts, laters = append(firsts, first), append(laters, later)
+
+		firsts = append(firsts, first)
+		laters = append(laters, later)
 	}
+
 	take("listing all keys from a client, ms", grows, ms(stats.Quantile(listing, 0.5)))
 	take("joining, ms", grows, ms(stats.Quantile(joining, 0.5)))
 	take(fmt.Sprintf("longest of %d writes in a row meanwhile, ms", inARow), flat, ms(stats.Quantile(longests(writes), 0.5)))
@@ -143,9 +161,11 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 	debug.FreeOSMemory() // or the runtime returns the garbage of all clusters so far while these silos are measured
 	var w report.Stopwatch
 	w.BeginAll()
+
 	if !backoff.Sleep(ctx, p.idle) {
 		return context.Cause(ctx)
 	}
+
 	w.EndAll()
 	take("two silos with nothing to do, ms of processor time a second", settling, w.Over(1).CPU/1e6/p.idle.Seconds())
 	return nil
@@ -159,6 +179,7 @@ func longests(writes []time.Duration) (all []time.Duration) {
 			all = append(all, slices.Max(some))
 		}
 	}
+
 	return all
 }
 
@@ -167,7 +188,9 @@ func longests(writes []time.Duration) (all []time.Duration) {
 func (t *benchCluster) joined(ctx context.Context, n int) (took []time.Duration, longest time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinWithin)
 	defer cancel()
-	stop, wrote := make(chan struct{}), make(chan error, 1)
+
+	stop := make(chan struct{})
+	wrote := make(chan error, 1)
 	var fetched atomic.Int64
 	go func() {
 		for i := 0; ; i++ {
@@ -176,11 +199,14 @@ func (t *benchCluster) joined(ctx context.Context, n int) (took []time.Duration,
 				wrote <- fmt.Errorf("write while a silo joins: %w", err)
 				return
 			}
+
 			if has := fetched.Load(); has > 0 || i == 0 { // few keys may be there before the second write
-				if longest = max(longest, time.Since(began)); has < int64(n) || i == 0 {
+				longest = max(longest, time.Since(began))
+				if has < int64(n) || i == 0 {
 					took = append(took, time.Since(began))
 				}
 			}
+
 			select {
 			case <-stop:
 				wrote <- nil
@@ -189,17 +215,20 @@ func (t *benchCluster) joined(ctx context.Context, n int) (took []time.Duration,
 			}
 		}
 	}()
+
 	err = t.Start(ctx, 1)
 	for err == nil {
 		s := t.Silos[1].Stats()
 		if s.VariablesSynced && s.Variables >= n {
 			break
 		}
+
 		fetched.Store(int64(s.Variables))
 		if !backoff.Sleep(ctx, time.Millisecond) {
 			err = fmt.Errorf("the silo has %d of %d variables: %w", t.Silos[1].Stats().Variables, n, context.Cause(ctx))
 		}
 	}
+
 	close(stop)
 	err = errors.Join(err, <-wrote)
 	return took, longest, err
@@ -211,15 +240,19 @@ func (t *benchCluster) followAll(ctx context.Context, changes int) (first, later
 	took := make([]time.Duration, changes)
 	for key := range things.Key(followed) {
 		for i := range took {
-			if took[i], err = t.follow(ctx, key, int64(i+1)); err != nil {
+			took[i], err = t.follow(ctx, key, int64(i+1))
+			if err != nil {
 				return 0, 0, err
 			}
 		}
+
 		if key == 0 {
 			first = took[0]
 		}
+
 		later += stats.Quantile(took[1:], 0.5) / followed
 	}
+
 	return first, later, nil
 }
 
@@ -229,6 +262,7 @@ func (t *benchCluster) follow(ctx context.Context, key things.Key, want int64) (
 	if err := things.Counted.At(t.Silos[0], key).Add(ctx, 1); err != nil {
 		return 0, err
 	}
+
 	for {
 		n, _, err := things.Copied.At(t.Silos[0], key).Value(ctx)
 		if err != nil {
@@ -237,6 +271,7 @@ func (t *benchCluster) follow(ctx context.Context, key things.Key, want int64) (
 		if n == want {
 			return time.Since(began), nil
 		}
+
 		time.Sleep(50 * time.Microsecond)
 	}
 }
@@ -248,16 +283,19 @@ func (p plan) set(ctx context.Context, n int, _ string, take note) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, t.shutDown()) }()
+
 	const part = 10_000
 	for from := 0; from < n; from += part {
 		var some []int64
 		for i := from; i < min(n, from+part); i++ {
 			some = append(some, int64(i))
 		}
+
 		if err := things.All.On(t.Silos[0]).Add(ctx, some...); err != nil {
 			return err
 		}
 	}
+
 	all := things.All.On(t.client)
 	var took []time.Duration
 	for range 9 {
@@ -266,16 +304,21 @@ func (p plan) set(ctx context.Context, n int, _ string, take note) (err error) {
 		if err != nil {
 			return fmt.Errorf("read the set: %w", err)
 		}
+
 		found := 0
 		for range elements {
 			found++
 		}
+
 		if found != n {
 			return fmt.Errorf("%d elements are read, there are %d", found, n)
 		}
+
 		took = append(took, time.Since(began))
 	}
+
 	take("reading a set from a client, ms", grows, ms(stats.Quantile(took, 0.5)))
+
 	// Many at once: one at a time it is the time that the scheduler takes to wake somebody.
 	took = nil
 	for range 5 {
@@ -290,8 +333,10 @@ func (p plan) set(ctx context.Context, n int, _ string, take note) (err error) {
 		if err != nil {
 			return fmt.Errorf("ask for elements: %w", err)
 		}
+
 		took = append(took, time.Since(began)/time.Duration(p.questions))
 	}
+
 	take("asking for one of its elements, many at once, µs", flat, 1000*ms(stats.Quantile(took, 0.5)))
 	return nil
 }

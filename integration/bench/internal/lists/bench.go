@@ -80,6 +80,7 @@ var Benchmark = report.Benchmark{
 		for _, s := range scenarios {
 			parts = append(parts, report.Part{Name: s.name, Measure: func(ctx context.Context) error { return c.compare(ctx, s) }})
 		}
+
 		return append(parts, report.Part{Name: "scaling", Measure: c.scaling})
 	},
 }
@@ -110,6 +111,7 @@ func (c *comparison) run(ctx context.Context, build int, s scenario) (measured c
 	if err != nil {
 		return measured, err
 	}
+
 	return measured, json.Unmarshal([]byte(said.Output), &measured)
 }
 
@@ -121,8 +123,10 @@ func (c *comparison) inTurns(run func(rival int) (cost, error)) (costs [2][]cost
 		if err != nil {
 			return costs, err
 		}
+
 		costs[rival] = append(costs[rival], measured)
 	}
+
 	return costs, nil
 }
 
@@ -139,11 +143,14 @@ func (c *comparison) compare(ctx context.Context, s scenario) error {
 	if err != nil {
 		return err
 	}
+
 	for _, b := range s.bars {
-		before, now := figures(costs[released], b.figure), figures(costs[current], b.figure)
+		before := figures(costs[released], b.figure)
+		now := figures(costs[current], b.figure)
 		c.AtMost(b.name+" / "+release, stats.Ratio(now, before), b.most)
 		c.table.Rows = append(c.table.Rows, report.Row{b.name, b.unit, report.Number(stats.Median(before)), report.Number(stats.Median(now)), b.goal})
 	}
+
 	return nil
 }
 
@@ -156,8 +163,10 @@ func (c *comparison) scaling(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	few, many := figures(costs[0], cpu), figures(costs[1], cpu)
 	c.AtMost("CPU per write with ten times the watchers / with 200", stats.Ratio(many, few), scalingBar)
 	c.table.Rows = append(c.table.Rows, report.Row{"CPU per write to 2,000 watchers", "ms", report.None, report.Number(stats.Median(many)), report.None})
+
 	return nil
 }

@@ -25,9 +25,18 @@ type Target interface {
 
 type target struct{ grains.Implements[Target] }
 
-func (*target) Call(_ context.Context, sender int) error      { Ran(sender); return nil }
-func (*target) Poke(_ context.Context, sender int) error      { Ran(sender); return nil }
-func (*target) PokeApart(_ context.Context, sender int) error { Ran(sender); return nil }
+func (*target) Call(_ context.Context, sender int) error {
+	Ran(sender)
+	return nil
+}
+func (*target) Poke(_ context.Context, sender int) error {
+	Ran(sender)
+	return nil
+}
+func (*target) PokeApart(_ context.Context, sender int) error {
+	Ran(sender)
+	return nil
+}
 
 // Senders is how many there may be.
 const Senders = 64

@@ -48,11 +48,14 @@ func (b bench) history(ctx context.Context) error {
 		return err
 	}
 	defer w.close()
+
 	h := &recorder{world: w, users: map[string]*user{}}
 	defer h.stopUsers()
+
 	for name := range w.regions {
 		h.startUser(ctx, name, name)
 	}
+
 	backup := filepath.Join(b.Dir, "backup")
 	var leader, inBackup int
 	for _, step := range []struct {
@@ -64,22 +67,47 @@ func (b bench) history(ctx context.Context) error {
 			inBackup = len(h.committed(us))
 			return w.regions[us].backUp(ctx, backup)
 		}},
-		{"asia is cut off", func() error { w.cut(asia, eu, us); return nil }},
-		{"the leader of eu is killed", func() (err error) { leader, err = w.regions[eu].killLeader(ctx); return err }},
-		{"the silo and the links are back", func() error { w.heal(); return w.regions[eu].Restart(ctx, leader) }},
-		{"the silo of asia is killed, and starts again", func() error { w.regions[asia].Kill(); return w.regions[asia].Restart(ctx, 0) }},
-		{"us is cut off", func() error { w.cut(us, eu, asia); return nil }},
+		{"asia is cut off", func() error {
+			w.cut(asia, eu, us)
+			return nil
+		}},
+		{"the leader of eu is killed", func() (err error) {
+			leader, err = w.regions[eu].killLeader(ctx)
+			return err
+		}},
+		{"the silo and the links are back", func() error {
+			w.heal()
+			return w.regions[eu].Restart(ctx, leader)
+		}},
+		{"the silo of asia is killed, and starts again", func() error {
+			w.regions[asia].Kill()
+			return w.regions[asia].Restart(ctx, 0)
+		}},
+		{"us is cut off", func() error {
+			w.cut(us, eu, asia)
+			return nil
+		}},
 		{"us is restored from its backup", func() error {
 			h.lose(us, inBackup)
 			err := w.regions[us].restore(ctx, backup)
 			if err == nil {
 				h.startUser(ctx, us, "us, restored")
 			}
+
 			return err
 		}},
-		{"the links are back", func() error { w.heal(); return h.awaitBlock(ctx, asia, us) }},
-		{"asia reaches only us", func() error { w.cut(asia, eu); return nil }},
-		{"eu is cut off", func() error { w.cut(eu, us); return nil }},
+		{"the links are back", func() error {
+			w.heal()
+			return h.awaitBlock(ctx, asia, us)
+		}},
+		{"asia reaches only us", func() error {
+			w.cut(asia, eu)
+			return nil
+		}},
+		{"eu is cut off", func() error {
+			w.cut(eu, us)
+			return nil
+		}},
 		{"asia is lost, and us must pass on its blocks", func() error {
 			err := h.awaitBlock(ctx, asia, us)
 			h.lose(asia, 0)
@@ -95,11 +123,13 @@ func (b bench) history(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", step.name, err)
 		}
 	}
+
 	h.stopUsers()
 	violation := h.settle(ctx, eu, us)
 	if violation != nil {
 		b.Say("%.1000v", violation)
 	}
+
 	b.Require(fmt.Sprintf("blocks of a history with cuts, SIGKILL, a restore and a lost region (%d reads)", len(h.Reads)),
 		float64(len(h.Blocks)), "causal, atomic", violation == nil)
 	return nil
@@ -116,6 +146,7 @@ func (r *region) read(ctx context.Context, reader string) (causal.Read, error) {
 			}
 			read.Sets[set] = slices.Collect(all)
 		}
+
 		read.Counter, err = tallies.GlobalTotal.On(r.client).Value(ctx)
 		return read, err
 	})
@@ -124,7 +155,11 @@ func (r *region) read(ctx context.Context, reader string) (causal.Read, error) {
 func (h *recorder) startUser(ctx context.Context, name, reader string) {
 	ctx, cancel := context.WithCancel(ctx)
 	var working sync.WaitGroup
-	u := &user{reader: reader, stop: func() { cancel(); working.Wait() }}
+	u := &user{reader: reader, stop: func() {
+		cancel()
+		working.Wait()
+	}}
+
 	h.users[name] = u
 	working.Go(func() {
 		for backoff.Sleep(ctx, 20*time.Millisecond) {
@@ -137,10 +172,12 @@ func (h *recorder) startUser(ctx context.Context, name, reader string) {
 func (h *recorder) turn(ctx context.Context, r *region, u *user) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
+
 	read, err := r.read(ctx, u.reader)
 	if err != nil {
 		return
 	}
+
 	h.mu.Lock()
 	n := len(h.Blocks)
 	block := causal.Block{Sets: sets[n%3:][:2], Amount: int64(n + 1), Causes: read.Blocks()}
@@ -150,6 +187,7 @@ func (h *recorder) turn(ctx context.Context, r *region, u *user) {
 	err = tallies.GetWriter(r.client, "user").Write(ctx, true, block.Sets, n, block.Amount)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch {
 	case err == nil:
 		h.Blocks[n].Outcome, u.committed = causal.Committed, append(u.committed, n)
@@ -177,12 +215,14 @@ func (h *recorder) awaitCommits(ctx context.Context, n int) error {
 	for name := range h.users {
 		want[name] = len(h.committed(name)) + n
 	}
+
 	for name := range want {
 		enough := func(context.Context) (bool, error) { return len(h.committed(name)) >= want[name], nil }
 		if err := await(ctx, name+" commits", 10*time.Millisecond, enough); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -205,8 +245,10 @@ func (h *recorder) lose(name string, safe int) {
 	u := h.users[name]
 	u.stop()
 	delete(h.users, name)
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, n := range u.committed[safe:] {
 		h.Blocks[n].Outcome = causal.InDoubt
 	}
@@ -224,9 +266,11 @@ func (h *recorder) settle(ctx context.Context, names ...string) error {
 			}
 			h.Final = append(h.Final, read)
 		}
+
 		violation = h.Check()
 		return !errors.Is(violation, causal.ErrLost) && !errors.Is(violation, causal.ErrDiverged), nil
 	})
+
 	return errors.Join(err, violation)
 }
 
@@ -237,14 +281,17 @@ func (r *region) killLeader(ctx context.Context) (leader int, _ error) {
 		if err != nil {
 			return false, err
 		}
+
 		for leader = range r.Silos {
 			if slices.ContainsFunc(status.Silos, func(s cluster.SiloReport) bool { return s.LeadsLedger && s.Addr == r.Addr(leader) }) {
 				r.Silos[leader].Kill()
 				return true, nil
 			}
 		}
+
 		return false, nil
 	})
+
 	return leader, err
 }
 
@@ -254,6 +301,7 @@ func (r *region) backUp(ctx context.Context, dir string) error {
 		return err
 	}
 	defer operator.Close()
+
 	_, err = operator.Backup(ctx, dir, cluster.BackupOptions{})
 	return err
 }
@@ -269,5 +317,6 @@ func (r *region) restore(ctx context.Context, backup string) error {
 	if err := r.Restart(ctx, 0); err != nil {
 		return err
 	}
+
 	return r.connect(ctx)
 }

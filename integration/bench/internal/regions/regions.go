@@ -40,6 +40,7 @@ type bench struct{ *report.Run }
 func await(ctx context.Context, what string, pause time.Duration, done func(context.Context) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for {
 		if ok, err := done(ctx); ok && err == nil {
 			return nil
@@ -70,6 +71,7 @@ func (b bench) blocks(ctx context.Context) error {
 		return err
 	}
 	defer w.close()
+
 	var shown []time.Duration
 	const warmUp = 3 // the first wait for the links
 	for n := range warmUp + report.Plan(b.Run, 100, 15) {
@@ -80,15 +82,19 @@ func (b bench) blocks(ctx context.Context) error {
 		if err := w.regions[us].awaitTotal(ctx, n+1, time.Millisecond); err != nil {
 			return err
 		}
+
 		shown = append(shown, time.Since(began))
 	}
+
 	if err := w.regions[asia].awaitTotal(ctx, len(shown), time.Millisecond); err != nil {
 		return err
 	}
+
 	lag := stats.Median(shown[warmUp:])
 	if lag < roundTrip/2 {
 		return fmt.Errorf("a write has shown after %v: the delay has no effect", lag)
 	}
+
 	b.AtMost("from the start of a block until another region shows it, p50: ms", lag.Seconds()*1e3, 80)
 
 	section := b.Section("blocks of one client, in a region of three silos", report.Row{"links", "local p50", "global p50", "local p99", "global p99"},
@@ -96,6 +102,7 @@ func (b bench) blocks(ctx context.Context) error {
 	if err := b.compare(ctx, w.regions[eu], section, "up"); err != nil {
 		return err
 	}
+
 	w.cut(eu, us, asia)
 	return b.compare(ctx, w.regions[eu], section, "cut")
 }
@@ -150,6 +157,7 @@ func (b bench) backlog(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for i, c := range all {
 			row := report.Row{link, sizes[i], report.Number(float64(sizes[i]) / c.writing.Seconds()), report.Number(c.heap / 1e6), report.None, report.None}
 			if cut {
@@ -157,12 +165,15 @@ func (b bench) backlog(ctx context.Context) error {
 			}
 			section.Rows = append(section.Rows, row)
 		}
+
 		costs[cut] = all
 	}
+
 	short, long := costs[true][0], costs[true][1]
 	b.AtMost(fmt.Sprintf("heap after %d blocks during a cut ÷ without the cut", sizes[1]), long.heap/costs[false][1].heap, 1.2)
 	b.AtMost(fmt.Sprintf("catching up with %d blocks ÷ with %d: time", sizes[1], sizes[0]), float64(long.catchUp)/float64(short.catchUp), 13)
 	b.AtMost("the same: processor time of all silos", float64(long.cpu)/float64(short.cpu), 13)
+
 	return nil
 }
 
@@ -174,21 +185,29 @@ func (b bench) pileUp(ctx context.Context, sizes []int, cut bool) (all []cost, _
 		return nil, err
 	}
 	defer w.close()
+
 	total := 1
 	if err := w.regions[eu].write(ctx, true, 0, 0); err != nil {
 		return nil, err
 	}
+
 	for _, n := range sizes {
 		if err := w.regions[us].awaitTotal(ctx, total, 10*time.Millisecond); err != nil {
 			return nil, err
 		}
-		if total += n; cut {
+
+		total += n
+		if cut {
 			w.cut(eu, us)
 		}
+
 		began := time.Now()
-		if err := rig.Each(ctx, n, writers, func(ctx context.Context, i int) error { return w.regions[eu].write(ctx, true, i%writers, i/writers) }); err != nil {
+		if err := rig.Each(ctx, n, writers, func(ctx context.Context, i int) error {
+			return w.regions[eu].write(ctx, true, i%writers, i/writers)
+		}); err != nil {
 			return nil, err
 		}
+
 		c := cost{writing: time.Since(began)}
 		for _, s := range w.regions[eu].Silos {
 			var heap float64
@@ -197,13 +216,17 @@ func (b bench) pileUp(ctx context.Context, sizes []int, cut bool) (all []cost, _
 			}
 			c.heap += heap
 		}
+
 		if cut {
-			if c.catchUp, c.cpu, err = w.catchUp(ctx, total); err != nil {
+			c.catchUp, c.cpu, err = w.catchUp(ctx, total)
+			if err != nil {
 				return nil, err
 			}
 		}
+
 		all = append(all, c)
 	}
+
 	return all, w.regions[us].awaitTotal(ctx, total, 10*time.Millisecond)
 }
 
@@ -214,10 +237,12 @@ func (w *world) catchUp(ctx context.Context, total int) (took, cpu time.Duration
 		receiver, _ := w.regions[us].CPU()
 		return sender + receiver
 	}
+
 	w.heal()
 	if err := await(ctx, "us asks eu", time.Millisecond, func(context.Context) (bool, error) { return !w.asked(us, eu).IsZero(), nil }); err != nil {
 		return 0, 0, err
 	}
+
 	before := used()
 	err = w.regions[us].awaitTotal(ctx, total, 10*time.Millisecond)
 	return time.Since(w.asked(us, eu)), used() - before, err

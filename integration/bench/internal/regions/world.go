@@ -43,23 +43,28 @@ func serve(ctx context.Context, p *child.Parent) error {
 	if len(p.Args) < 6 {
 		return errors.New("the role takes Listen, Join, DataDir, its region, a proxy and all regions")
 	}
+
 	r := &silo.Region{Name: p.Args[3], Addresses: map[string]string{}, Secrets: []string{secret}}
 	for _, other := range p.Args[5:] {
 		r.Addresses[other] = p.Args[4] + "/" + r.Name + "/" + other
 	}
+
 	c := silo.Config{Grains: tallies.Grains(), Region: r, HeapFloor: heapFloor, Logger: p.Logger(slog.LevelWarn)}
 	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
 		if err := rig.ServeHTTP(p, "http", s.RegionHandler()); err != nil {
 			return err
 		}
+
 		return child.Answer(ctx, p, func(context.Context, struct{}) (uint64, error) {
 			var m runtime.MemStats
 			runtime.GC()
 			runtime.GC() // the first only moves what pools hold
 			runtime.ReadMemStats(&m)
+
 			if os.Getenv("GOGC") == "" && debug.SetMemoryLimit(-1) == math.MaxInt64 { // otherwise a silo has no floor
 				m.HeapAlloc -= heapFloor
 			}
+
 			return m.HeapAlloc, nil
 		})
 	})
@@ -95,29 +100,39 @@ func open(ctx context.Context, dir string, names ...string) (*world, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	w := &world{regions: map[string]*region{}, handlers: map[string]map[string]string{}, links: map[[2]string]*link{}}
 	for _, name := range names {
-		w.regions[name], w.handlers[name] = &region{}, map[string]string{}
+		w.regions[name] = &region{}
+		w.handlers[name] = map[string]string{}
 	}
+
 	w.heal()
 	w.proxy = httptest.NewServer(w)
-	if w.stopRelay, err = relay(port, w.proxy.Listener.Addr().(*net.TCPAddr).Port); err == nil {
+	w.stopRelay, err = relay(port, w.proxy.Listener.Addr().(*net.TCPAddr).Port)
+	if err == nil {
 		proxy := fmt.Sprint("http://127.0.0.1:", port)
 		err = child.Together(len(names), func(i int) (err error) {
-			r, silos := w.regions[names[i]], 1
+			r := w.regions[names[i]]
+			silos := 1
 			if i == 0 {
 				silos = 3
 			}
-			if r.Processes, err = rig.Spawn(ctx, silos, dir, w.launch(names[i], proxy, names)); err != nil {
+
+			r.Processes, err = rig.Spawn(ctx, silos, dir, w.launch(names[i], proxy, names))
+			if err != nil {
 				return err
 			}
+
 			return r.connect(ctx)
 		})
 	}
+
 	if err != nil {
 		w.close()
 		return nil, err
 	}
+
 	return w, nil
 }
 
@@ -129,6 +144,7 @@ func (w *world) launch(name, proxy string, names []string) rig.Launch {
 			defer w.mu.Unlock()
 			w.handlers[name][addr] = p.Ready
 		}
+
 		return p, err
 	}
 }
@@ -148,10 +164,12 @@ func (r *region) hangUp() {
 
 func (w *world) close() {
 	for _, r := range w.regions {
-		if r.hangUp(); r.Processes != nil {
+		r.hangUp()
+		if r.Processes != nil {
 			r.Discard()
 		}
 	}
+
 	w.stopRelay()
 	w.proxy.Close()
 }
@@ -160,6 +178,7 @@ func (w *world) close() {
 func (w *world) cut(one string, others ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for _, other := range others {
 		w.links[[2]string{one, other}].cut()
 		w.links[[2]string{other, one}].cut()
@@ -170,6 +189,7 @@ func (w *world) cut(one string, others ...string) {
 func (w *world) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for from := range w.regions {
 		for to := range w.regions {
 			if l := w.links[[2]string{from, to}]; l == nil || l.ctx.Err() != nil {
@@ -191,7 +211,8 @@ func (w *world) asked(from, to string) time.Time {
 func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	from, to, _ := strings.Cut(r.URL.Path[1:], "/")
 	w.mu.Lock()
-	l, handler := w.links[[2]string{from, to}], ""
+	l := w.links[[2]string{from, to}]
+	handler := ""
 	for _, handler = range w.handlers[to] {
 		break // the order is random
 	}
@@ -199,13 +220,16 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		l.asked = time.Now()
 	}
 	w.mu.Unlock()
+
 	if l == nil || handler == "" {
 		http.Error(out, fmt.Sprintf("region %q has no silo", to), http.StatusBadGateway)
 		return
 	}
+
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
 	defer context.AfterFunc(r.Context(), cancel)()
+
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(handler, "http://")})
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	proxy.ServeHTTP(out, r.WithContext(ctx))

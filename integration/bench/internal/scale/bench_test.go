@@ -30,6 +30,7 @@ func TestSmallMeshesMeetTheirBars(t *testing.T) {
 	require.NoError(t, b.churn(t.Context()))
 	require.NoError(t, b.interest(t.Context()))
 	require.Len(t, b.Bars, 9)
+
 	for _, bar := range b.Bars {
 		require.True(t, bar.OK, "%+v", bar)
 	}

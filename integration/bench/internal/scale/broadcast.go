@@ -45,10 +45,13 @@ func newAudience(seed uint64, nodes int) (*audience, error) {
 			p.reached, p.hops, p.last = p.reached+1, max(p.hops, d.Hops), a.Sim.Now()
 		}
 	}
+
 	a.Grow(nodes)
-	if a.Sim.RunFor(30 * time.Second); !a.Connected() {
+	a.Sim.RunFor(30 * time.Second)
+	if !a.Connected() {
 		return nil, errors.New("the overlay has not formed in 30 s")
 	}
+
 	return a, nil
 }
 
@@ -71,18 +74,25 @@ func (a *audience) steady(ctx context.Context, senders int, seen *broadcasts) er
 		for range 2 {
 			before := a.Stats().Payloads
 			p, err := a.send(nodes[i])
-			if err = errors.Join(err, context.Cause(ctx)); err != nil {
+			err = errors.Join(err, context.Cause(ctx))
+			if err != nil {
 				return err
 			}
+
 			a.Sim.RunUntil(func() bool { return p.reached >= len(nodes) }, patience)
 			a.Sim.RunFor(usual / 2) // late copies count too
-			if seen.sent++; p.reached == len(nodes) {
+			seen.sent++
+
+			if p.reached == len(nodes) {
 				seen.complete++
 			}
-			seen.payloads, seen.hops = max(seen.payloads, a.Stats().Payloads-before), max(seen.hops, p.hops)
+
+			seen.payloads = max(seen.payloads, a.Stats().Payloads-before)
+			seen.hops = max(seen.hops, p.hops)
 			seen.slowest = max(seen.slowest, p.last-p.sent)
 		}
 	}
+
 	return nil
 }
 
@@ -94,33 +104,44 @@ func (a *audience) massacre(seen *broadcasts) error {
 	for _, i := range a.Sim.Rand().Perm(len(ids))[:(3*len(ids)+9)/10] {
 		a.Sim.Crash(ids[i])
 	}
-	died, survivors, first := a.Sim.Now(), a.Nodes(), len(a.probes)
+
+	died := a.Sim.Now()
+	survivors := a.Nodes()
+	first := len(a.probes)
+
 	var wholeAfter time.Duration
 	for range 80 {
 		if _, err := a.send(survivors[a.Sim.Rand().IntN(len(survivors))]); err != nil {
 			return err
 		}
+
 		broken := !a.whole()
-		if a.Sim.RunFor(time.Second / 4); broken {
+		a.Sim.RunFor(time.Second / 4)
+		if broken {
 			wholeAfter = a.Sim.Now() - died
 		}
 	}
+
 	seen.repaired = wholeAfter
 	for i, p := range a.probes[first:] {
 		a.Sim.RunUntil(func() bool { return p.reached >= len(survivors) }, died+patience-a.Sim.Now())
-		switch seen.sent++; {
+		seen.sent++
+
+		switch {
 		case p.reached != len(survivors):
 			seen.repaired = patience
 			continue
 		case i == 0 || p.last-p.sent > usual:
 			seen.repaired = max(seen.repaired, p.last-died)
 		}
+
 		seen.complete++
 	}
+
 	return nil
 }
 
-// whole says whether the survivors are connected, and none has a dead neighbour.
+// whole reports whether the survivors are connected, and none has a dead neighbour.
 func (a *audience) whole() bool {
 	dead := func(p overlay.Peer) bool { return !a.Sim.Up(p.ID) }
 	return a.Connected() && !slices.ContainsFunc(a.Nodes(), func(n *overlaytest.Node) bool {
@@ -129,10 +150,15 @@ func (a *audience) whole() bool {
 }
 
 func (b *bench) broadcast(ctx context.Context) error {
-	nodes, seeds, senders := 1024, uint64(5), 50
+	nodes := 1024
+	seeds := uint64(5)
+	senders := 50
 	if b.Short {
-		nodes, seeds, senders = 128, 1, 5
+		nodes = 128
+		seeds = 1
+		senders = 5
 	}
+
 	section := &report.Section{
 		Title:   fmt.Sprintf("Broadcast over HyParView, %d nodes: the worst of %d broadcasts, then 30 %% of the nodes die", nodes, 2*senders),
 		Columns: report.Row{"seed", "payloads", "hops", "ms to reach all", "s to repair"},
@@ -141,6 +167,7 @@ func (b *bench) broadcast(ctx context.Context) error {
 			"Repair ends when they are connected, none has a dead neighbour, and no broadcast is held up any more.",
 		},
 	}
+
 	b.Sections = append(b.Sections, section)
 	var all broadcasts
 	for seed := uint64(1); seed <= seeds; seed++ {
@@ -149,6 +176,7 @@ func (b *bench) broadcast(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		var seen broadcasts
 		if err := a.steady(ctx, senders, &seen); err != nil {
 			return err
@@ -156,14 +184,17 @@ func (b *bench) broadcast(ctx context.Context) error {
 		if err := a.massacre(&seen); err != nil {
 			return err
 		}
+
 		section.Rows = append(section.Rows, report.Row{seed, seen.payloads, seen.hops, seen.slowest.Milliseconds(), report.Number(seen.repaired.Seconds())})
 		all = broadcasts{sent: all.sent + seen.sent, complete: all.complete + seen.complete,
 			payloads: max(all.payloads, seen.payloads), hops: max(all.hops, seen.hops), repaired: max(all.repaired, seen.repaired)}
 	}
+
 	name := fmt.Sprintf("HyParView, %d nodes: ", nodes)
 	b.Exactly(name+"broadcasts that reach all", all.complete, all.sent)
 	b.AtMost(name+"most payload messages ÷ (n − 1)", float64(all.payloads)/float64(nodes-1), 1.05)
 	b.AtMost(name+"most hops", float64(all.hops), 10)
 	b.AtMost(name+"s until complete again after 30 % die", all.repaired.Seconds(), 10)
+
 	return nil
 }

@@ -61,6 +61,7 @@ func (c *campaign) show(ctx context.Context, p *phone) {
 	if p.actor == 0 {
 		before = c.rows(ctx, p)
 	}
+
 	page, err := adcounter.Show(ctx, c.Node(p.id))
 	p.shown, c.shown, c.err = p.shown+uint64(len(page)), c.shown+uint64(len(page)), cmp.Or(c.err, err)
 	if before != nil {
@@ -76,6 +77,7 @@ func (c *campaign) add(ctx context.Context) {
 	for range min(3, len(c.phones)) {
 		contacts = append(contacts, c.phones[c.sim.Rand().IntN(len(c.phones))].id)
 	}
+
 	p := &phone{id: c.Add(contacts...)}
 	c.phones = append(c.phones, p)
 	env := c.Overlay.Node(p.id).Env
@@ -86,8 +88,10 @@ func (c *campaign) add(ctx context.Context) {
 func (c *campaign) offering(ctx context.Context) (phones int) {
 	for _, p := range c.phones {
 		offers, err := dataflow.On(c.Node(p.id), adcounter.Offers).Len(ctx)
-		phones, c.err = phones+offers, cmp.Or(c.err, err)
+		phones = phones + offers
+		c.err = cmp.Or(c.err, err)
 	}
+
 	return phones
 }
 
@@ -95,12 +99,16 @@ func (c *campaign) offering(ctx context.Context) (phones int) {
 func (c *campaign) lost(ctx context.Context) (most, counted uint64) {
 	counted = c.shown
 	for _, at := range c.phones {
-		counter, lost := c.rows(ctx, at), uint64(0)
+		counter := c.rows(ctx, at)
+		lost := uint64(0)
 		for _, p := range c.phones {
 			lost += p.shown - counter.Row(p.actor)
 		}
-		most, counted = max(most, lost), min(counted, counter.Value())
+
+		most = max(most, lost)
+		counted = min(counted, counter.Value())
 	}
+
 	return most, counted
 }
 
@@ -109,25 +117,32 @@ func (b *bench) churn(ctx context.Context) error {
 	if b.Short {
 		size = 32
 	}
+
 	b.Say("churn: %d nodes for %v", size, churnTime)
-	c, order := &campaign{sim: sim.New(1, overlaytest.SimConfig())}, uint64(pages*size)
+	c := &campaign{sim: sim.New(1, overlaytest.SimConfig())}
+	order := uint64(pages * size)
 	c.Mesh = meshtest.New(c.sim, mesh.Config{Name: "churn", Grains: adcounter.Grains(), Period: time.Second})
 	defer c.Close()
+
 	for range size {
 		c.add(ctx)
 	}
+
 	c.sim.RunFor(calmTime)
 	c.err = cmp.Or(c.err, adcounter.Publish(ctx, c.Node(1), adcounter.Offer{Contract: adcounter.Contract{Ad: theAd}}, order))
+
 	for end := c.sim.Now() + churnTime; c.sim.Now() < end && ctx.Err() == nil; c.left++ {
 		c.sim.RunFor(10 * time.Minute / time.Duration(size))
 		victim := c.sim.Rand().IntN(size)
 		if c.left == size/10 {
 			victim = 0
 		}
+
 		c.sim.Crash(c.phones[victim].id)
 		c.phones = slices.Delete(c.phones, victim, victim+1)
 		c.add(ctx)
 	}
+
 	c.sim.RunFor(calmTime)
 	lost, counted := c.lost(ctx)
 	b.Sections = append(b.Sections, &report.Section{
@@ -139,8 +154,10 @@ func (b *bench) churn(ctx context.Context) error {
 			"The advertiser, which is the root of the tree, crashes after a minute. All nodes are read 30 s after the last crash.",
 		},
 	})
+
 	b.AtMost("churn: lost impressions of nodes that stay", float64(lost), 0)
 	b.Require("churn: impressions that every node has counted", float64(counted), fmt.Sprintf("≥ %d", order), counted >= order)
 	b.Exactly("churn: nodes that have withdrawn the advertisement", size-c.offering(ctx), size)
+
 	return cmp.Or(c.err, context.Cause(ctx))
 }

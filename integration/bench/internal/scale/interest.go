@@ -46,11 +46,16 @@ func measureShares(ctx context.Context, membership overlay.Membership, wide, var
 		Name: "interest", Grains: []grains.Kind{variable.SetKindBy(cards, wire.StringCodec[string]())}, Overlay: overlay.Config{Membership: membership},
 	})
 	defer m.Close()
-	m.Disks, m.Overlay.Servers, m.Configure = true, wide, func(id machine.NodeID, c *mesh.Config) {
+
+	m.Disks = true
+	m.Overlay.Servers = wide
+
+	m.Configure = func(id machine.NodeID, c *mesh.Config) {
 		if int(id) > wide {
 			c.Interest = []mesh.Interest{mesh.Prefix(cards, boardPrefix(int(id)))}
 		}
 	}
+
 	m.Grow(interestNodes)
 	s.RunFor(5 * time.Second)
 	card := func(at machine.NodeID, i int) *variable.SetHandle[string] {
@@ -64,11 +69,13 @@ func measureShares(ctx context.Context, membership overlay.Membership, wide, var
 			s.RunFor(time.Minute / time.Duration(cardWrites*variables))
 		}
 	}
+
 	s.RunFor(5 * time.Second)
 	all := shares{received: make([]float64, interestNodes)}
 	for link, count := range s.Counts().ByLink {
 		all.received[link.To-1] += float64(count.Bytes)
 	}
+
 	for _, id := range s.Nodes() {
 		for i := range variables {
 			if int(id) > wide && i%boards != int(id) {
@@ -78,15 +85,18 @@ func measureShares(ctx context.Context, membership overlay.Membership, wide, var
 				return shares{}, fmt.Errorf("%v has %d of %d writes of %v (error: %v)", id, n, cardWrites, card(id, i), err)
 			}
 		}
+
 		status := m.Node(id).Status()
 		all.variables, all.stored = append(all.variables, float64(status.Held+status.Dormant)), append(all.stored, float64(m.Disk(id).Size()))
 	}
+
 	percent := func(figures []float64) (narrow []float64) {
 		for _, f := range figures[wide:] {
 			narrow = append(narrow, 100*f/slices.Min(figures[:wide]))
 		}
 		return narrow
 	}
+
 	return shares{percent(all.variables), percent(all.stored), percent(all.received)}, nil
 }
 
@@ -99,6 +109,7 @@ func (b *bench) interest(ctx context.Context) error {
 			"The bars are for the worst node. In the last row, some have no neighbour with all, so others forward for them.",
 		},
 	}
+
 	b.Sections = append(b.Sections, section)
 	for _, mix := range []struct {
 		membership overlay.Membership
@@ -109,16 +120,19 @@ func (b *bench) interest(ctx context.Context) error {
 		if b.Short {
 			variables = mix.short
 		}
+
 		b.Say("interest: %v, %d of %d nodes want all", mix.membership, mix.wide, interestNodes)
 		s, err := measureShares(ctx, mix.membership, mix.wide, variables)
 		if err != nil {
 			return err
 		}
+
 		section.Rows = append(section.Rows, report.Row{mix.membership.String(), variables, mix.wide, len(s.received),
 			report.Number(slices.Max(s.stored)), report.Number(stats.Quantile(s.received, 0.5)), report.Number(slices.Max(s.received))})
 		name := fmt.Sprintf("interest in 1 %%, %v, %d of %d nodes", mix.membership, len(s.received), interestNodes)
 		b.AtMost(name+": % of the variables stored", slices.Max(s.variables), 1)
 		b.AtMost(name+": % of the bytes received", slices.Max(s.received), 5)
 	}
+
 	return nil
 }

@@ -33,21 +33,25 @@ var meshes = []experiment{
 func Bars(r *report.Report, short bool, progress io.Writer) error {
 	t := newTables(r)
 	fmt.Fprintf(progress, "Everywhere on %d silos\n", silos)
+
 	for _, faults := range []float64{0, faulty} {
 		if err := t.everywhere(faults); err != nil {
 			return fmt.Errorf("%d silos: %w", silos, err)
 		}
 	}
+
 	some := meshes
 	if short {
 		some = some[:1]
 	}
+
 	for i, e := range some {
 		fmt.Fprintf(progress, "%s (%d of %d)\n", e.name, i+1, len(some))
 		if err := t.mesh(e); err != nil {
 			return fmt.Errorf("%s: %w", e.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -70,6 +74,7 @@ func newTables(r *report.Report) tables {
 		Columns: report.Row{"experiment", "faults", "all", "entries", "announcements", "acknowledgements", "notes", "hashes, digests"},
 		Notes:   []string{"Notes graft, prune and settle. The rest of all are probes and the ends of comparisons."},
 	}}
+
 	r.Sections = append(r.Sections, t.entries, t.messages)
 	return t
 }
@@ -82,26 +87,31 @@ func (t tables) add(name string, net network, sent traffic) {
 
 // everywhere has all silos add to one set, and counts the messages that carry each element.
 func (t tables) everywhere(faults float64) error {
-	links, most := map[int]int{}, 0
+	links := map[int]int{}
+	most := 0
 	w := sets
 	w.updates = siloWrites
+
 	w.carried = func(delta *crdt.GSet[int]) {
 		for element := range delta.All() {
 			links[element]++
 			most = max(most, links[element])
 		}
 	}
+
 	net := network{overlay: fullMesh(silos), faults: faults, seed: seed}
 	sent, err := w.ours(net)
 	if err != nil {
 		return err
 	}
+
 	name := fmt.Sprintf("Everywhere on %d silos", silos)
 	t.add(name, net, sent)
 	if faults > 0 {
 		t.Figure(fmt.Sprintf("%s, faults %s: links that a write crosses, mean", name, report.Percent(faults)), float64(sent.entries)/(silos*siloWrites))
 		return nil
 	}
+
 	t.AtMost(fmt.Sprintf("%s: links that a write crosses, worst of %d", name, len(links)), float64(most), mostEverywhere*(silos-1))
 	return nil
 }
@@ -111,14 +121,18 @@ func (t tables) mesh(e experiment) error {
 	if err != nil {
 		return err
 	}
+
 	for _, run := range []struct{ faults, most float64 }{{0, mostReliable}, {faulty, mostFaulty}} {
 		net := network{overlay: o, faults: run.faults, seed: seed}
 		sent, err := e.workload.ours(net)
 		if err != nil {
 			return err
 		}
+
 		t.add(e.name, net, sent)
-		t.AtMost(fmt.Sprintf("%s, faults %s: entries sent / least possible", e.name, report.Percent(net.faults)), float64(sent.entries)/float64(sent.least), run.most)
+		t.AtMost(fmt.Sprintf("%s, faults %s: entries sent / least possible", e.name, report.Percent(net.faults)),
+			float64(sent.entries)/float64(sent.least), run.most)
 	}
+
 	return nil
 }

@@ -42,6 +42,7 @@ func Published(r *report.Report, short bool, progress io.Writer) error {
 	if short {
 		some = some[:1]
 	}
+
 	theirs := &report.Section{Title: "published algorithms: entries sent", Columns: report.Row{"experiment", "algorithm", "here", "published"}}
 	ours := &report.Section{
 		Title:   "silos beside " + best.name + " on the same network",
@@ -51,6 +52,7 @@ func Published(r *report.Report, short bool, progress io.Writer) error {
 			"Silos send each change at once. The published algorithms send once a second.",
 		},
 	}
+
 	r.Sections = append(r.Sections, theirs, ours)
 	for i, e := range some {
 		fmt.Fprintf(progress, "%s (%d of %d)\n", e.name, i+1, len(some))
@@ -58,11 +60,14 @@ func Published(r *report.Report, short bool, progress io.Writer) error {
 		if err != nil {
 			return err
 		}
+
 		reliable := network{overlay: o, seed: seed}
-		if err := errors.Join(e.reproduce(r, theirs, reliable), e.compare(r, ours, reliable), e.compare(r, ours, network{overlay: o, faults: faulty, seed: seed})); err != nil {
+		if err := errors.Join(e.reproduce(r, theirs, reliable), e.compare(r, ours, reliable),
+			e.compare(r, ours, network{overlay: o, faults: faulty, seed: seed})); err != nil {
 			return fmt.Errorf("%s: %w", e.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -74,9 +79,11 @@ func (e experiment) reproduce(r *report.Report, s *report.Section, net network) 
 		if err != nil {
 			return fmt.Errorf("%s: %w", a.name, err)
 		}
+
 		s.Rows = append(s.Rows, report.Row{e.name, a.name, sent.entries, e.baseline[i]})
 		deviation = max(deviation, 100*math.Abs(float64(sent.entries)/float64(e.baseline[i])-1))
 	}
+
 	r.AtMost(e.name+": largest deviation from a published count, %", deviation, mostDeviation)
 	return nil
 }
@@ -87,12 +94,15 @@ func (e experiment) compare(r *report.Report, s *report.Section, net network) er
 	if err != nil {
 		return fmt.Errorf("%s: %w", best.name, err)
 	}
+
 	ours, err := e.workload.ours(net)
 	if err != nil {
 		return fmt.Errorf("silos: %w", err)
 	}
+
 	faults := report.Percent(net.faults)
 	s.Rows = append(s.Rows, report.Row{e.name, faults, ours.entries, theirs.entries, ours.messages, theirs.messages})
 	r.AtMost(fmt.Sprintf("%s, faults %s: entries that silos send", e.name, faults), float64(ours.entries), float64(theirs.entries))
+
 	return nil
 }

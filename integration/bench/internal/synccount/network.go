@@ -29,6 +29,7 @@ func fullMesh(nodes int) overlay {
 			o[node] = append(o[node], other)
 		}
 	}
+
 	return o
 }
 
@@ -47,14 +48,17 @@ func readOverlay(file, name string) (overlay, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the overlays must be beside the repository: %w", err)
 	}
+
 	var all map[string]overlay
 	if err := json.Unmarshal(b, &all); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
+
 	o := all[name]
 	if len(o) == 0 {
 		return nil, fmt.Errorf("%s has no overlay %q", file, name)
 	}
+
 	for node, neighbours := range o {
 		for _, n := range neighbours {
 			if n < 0 || n >= len(o) || !slices.Contains(o[n], node) {
@@ -62,6 +66,7 @@ func readOverlay(file, name string) (overlay, error) {
 			}
 		}
 	}
+
 	return o, nil
 }
 
@@ -116,10 +121,12 @@ func simulate[L crdt.Lattice[L], M any](w workload[L], net network, start func(n
 		for _, n := range neighbours {
 			p.neighbours = append(p.neighbours, machine.NodeID(n+1))
 		}
+
 		states = append(states, p.state)
 		s.AddNode(machine.NodeID(i+1), func(env *sim.Env[M]) sim.Handler[M] {
 			p.Env = env
-			node, first := start(p), p.phase()
+			node := start(p)
+			first := p.phase()
 			for n := range w.updates {
 				env.After(first+time.Duration(n)*time.Second, func() {
 					delta := w.update(p.state, i, len(net.overlay), n)
@@ -128,14 +135,17 @@ func simulate[L crdt.Lattice[L], M any](w workload[L], net network, start func(n
 					node.wrote(delta)
 				})
 			}
+
 			return node
 		})
 	}
+
 	s.RunFor(time.Duration(w.updates) * time.Second)
 	lacks := func(state L) bool { return !state.Equal(want) }
 	if !s.RunUntil(func() bool { return !slices.ContainsFunc(states, lacks) }, convergeWithin) {
 		return traffic{}, fmt.Errorf("seed %d: %w after %v", net.seed, errDiverged, s.Now())
 	}
+
 	s.RunFor(net.linger)
 	sent.messages = s.Counts().Sent.Messages
 	return sent, nil

@@ -33,6 +33,7 @@ type replicator[L crdt.Lattice[L]] struct {
 func (w workload[L]) ours(net network) (traffic, error) {
 	var failed error
 	net.linger = linger
+
 	sent, err := simulate(w, net, func(p nodeEnv[L, []byte]) node[L, []byte] {
 		r := &replicator[L]{nodeEnv: p, carried: w.carried, fail: func(err error) { failed = cmp.Or(failed, err) }}
 		r.machine = replica.New(replica.Config{
@@ -41,14 +42,17 @@ func (w workload[L]) ours(net network) (traffic, error) {
 				return &replicator[L]{nodeEnv: nodeEnv[L, []byte]{codec: p.codec, state: crdt.EmptyState(p.codec)}}
 			},
 		})
+
 		p.After(0, func() { // when all nodes exist
 			for _, n := range p.neighbours {
 				r.step(replica.PeerUp{ID: n, Incarnation: 1})
 			}
 		})
+
 		p.Every(tick, func() { r.step(replica.Tick{}) })
 		return r
 	})
+
 	return sent, cmp.Or(failed, err)
 }
 
@@ -78,6 +82,7 @@ func (r *replicator[L]) step(in replica.Input) {
 func (r *replicator[L]) count(message []byte) {
 	c, err := replica.ContentsOf(message)
 	r.fail(err)
+
 	switch {
 	case len(c.Deltas) > 0:
 		r.sent.carrying++
@@ -90,6 +95,7 @@ func (r *replicator[L]) count(message []byte) {
 	case c.Comparison:
 		r.sent.comparisons++
 	}
+
 	r.sent.announcements += c.Announcements
 	r.sent.metadata += len(message)
 	for _, b := range c.Deltas {
@@ -97,6 +103,7 @@ func (r *replicator[L]) count(message []byte) {
 		r.fail(err)
 		r.sent.entries += delta.Size()
 		r.sent.metadata -= len(b)
+
 		if r.carried != nil {
 			r.carried(delta)
 		}

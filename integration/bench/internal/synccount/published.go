@@ -65,6 +65,7 @@ func (g *gossiper[L]) round() {
 		}
 		done = min(done, g.acked[to])
 	}
+
 	clear(g.buffer[:done])
 }
 
@@ -73,12 +74,14 @@ func (g *gossiper[L]) owed(to machine.NodeID) L {
 	if g.whole {
 		return g.state.Clone()
 	}
+
 	delta := crdt.EmptyState(g.codec)
 	for _, b := range g.buffer[g.acked[to]:] {
 		if !g.notBack || b.from != to {
 			delta.Join(b.delta)
 		}
 	}
+
 	return delta
 }
 
@@ -88,10 +91,12 @@ func (g *gossiper[L]) Receive(from machine.NodeID, m gossip[L]) {
 		g.acked[from] = max(g.acked[from], m.upTo)
 		return
 	}
+
 	novelty := g.state.Join(m.delta)
 	if g.whole {
 		return
 	}
+
 	g.Send(from, gossip[L]{upTo: m.upTo, ack: true})
 	switch {
 	case novelty.IsEmpty():

@@ -10,11 +10,13 @@ import (
 
 func TestAnUpdateCrossesEachLinkOfALineOnce(t *testing.T) {
 	t.Parallel()
+
 	const nodes, links = 3, 2
 	line := network{overlay: overlay{{1}, {0, 2}, {1}}, seed: seed}
 	theirs, err := sets.published(line, best)
 	require.NoError(t, err)
 	require.Equal(t, nodes*updates*links, theirs.entries)
+
 	ours, err := sets.ours(line)
 	require.NoError(t, err)
 	require.Equal(t, theirs.entries, ours.entries)

@@ -46,5 +46,6 @@ func setKeys(m *registers, node, nodes, n int) *registers {
 		key := node*own + (n*each+i)%own
 		delta.Join(m.Update(key, func(r *crdt.MaxRegister[int]) *crdt.MaxRegister[int] { return r.Set(n) }))
 	}
+
 	return delta
 }

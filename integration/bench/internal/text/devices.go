@@ -26,12 +26,17 @@ func (r *run) devices(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s, err := r.startSilos(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.end()
-	w, id, edits := newWriters(), wire.NewID(papers.Texts.Name, together), 0
+
+	w := newWriters()
+	id := wire.NewID(papers.Texts.Name, together)
+	edits := 0
+
 	for agent := range w.as {
 		n, err := s.open(ctx, edge.Config{}, together)
 		if err != nil {
@@ -39,10 +44,12 @@ func (r *run) devices(ctx context.Context) error {
 		}
 		w.as[agent] = variable.Draft(ctx, n, id)
 	}
+
 	w.needs = func(agent int, op *crdt.Text) error { return deliver(ctx, s.devices[1-agent], s.devices[agent], op) }
 	w.made = func(agent int, _ trace.Patch, op *crdt.Text) error {
 		err := wire.Of(s.devices[agent]).Mutate(ctx, id, op.Append(nil))
-		switch edits++; edits {
+		edits++
+		switch edits {
 		case len(t.Transactions) / 3:
 			r.Say("killing a silo after %d edits", edits)
 			s.Silos[0].Kill()
@@ -50,15 +57,19 @@ func (r *run) devices(ctx context.Context) error {
 			r.Say("starting it after %d edits", edits)
 			err = errors.Join(err, s.Restart(ctx, 0))
 		}
+
 		return err
 	}
+
 	began := time.Now()
 	if err := w.replay(t); err != nil {
 		return fmt.Errorf("after %d edits: %w", edits, err)
 	}
+
 	r.Figure(fmt.Sprintf("%s: seconds for %d edits through the silos", together, edits), time.Since(began).Seconds())
 	right, err := s.showing(ctx, t.Final)
 	r.Exactly(together+": devices and silos with the final text after a kill", right, len(s.devices)+len(s.Silos))
+
 	return err
 }
 
@@ -66,6 +77,7 @@ func (r *run) devices(ctx context.Context) error {
 func deliver(ctx context.Context, from, to *edge.Node, op *crdt.Text) error {
 	ctx, cancel := context.WithTimeout(ctx, arrival)
 	defer cancel()
+
 	for has := false; ; {
 		if err := papers.Texts.At(to, together).Read(ctx, func(t *crdt.Text) { has = op.LessOrEqual(t) }); err != nil || has {
 			return err
@@ -85,25 +97,30 @@ func (s *silos) showing(ctx context.Context, want string) (right int, _ error) {
 		if err := rig.Flush(ctx, n); err != nil {
 			return right, err
 		}
+
 		if text, err := papers.Texts.At(n, together).Value(ctx); err != nil {
 			return right, err
 		} else if text == want {
 			right++
 		}
 	}
+
 	waiting, cancel := context.WithTimeout(ctx, arrival)
 	defer cancel()
+
 	for _, p := range s.Silos {
 		for again := true; again; again = backoff.Sleep(waiting, 100*time.Millisecond) {
 			var text string
 			if err := p.AskJSON(ctx, request{Key: together}, &text, arrival); err != nil {
 				return right, err
 			}
+
 			if text == want {
 				right++
 				break
 			}
 		}
 	}
+
 	return right, nil
 }

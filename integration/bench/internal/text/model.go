@@ -21,6 +21,7 @@ func (r *run) model(ctx context.Context) error {
 		}
 		return n
 	}
+
 	r.Exactly("types that pass crdttest.Laws", passed("Laws"), len(types))
 	r.AtLeast("random histories that agree with the model", float64(each*passed("MeansFugue")), float64(r.histories))
 	return err

@@ -38,34 +38,43 @@ func (r *run) peers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range compared {
 		if err := r.compare(ctx, name, slices.Clone(rivals)); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
+
 	return nil
 }
 
 func (r *run) rivals(ctx context.Context) ([]rival, error) {
-	source, native, scripts := filepath.Join(r.Root, home, "replay"), filepath.Join(r.Dir, "replay"), filepath.Join(r.Root, home, "peers")
+	source := filepath.Join(r.Root, home, "replay")
+	native := filepath.Join(r.Dir, "replay")
+	scripts := filepath.Join(r.Root, home, "peers")
 	all := []rival{
 		{name: "crdt.Text, natively", command: []string{native}},
 		{name: "crdt.Text, in WebAssembly", command: []string{"node", filepath.Join(scripts, "wasm.js"), r.Dir}},
 	}
+
 	for _, name := range []string{"yjs", "loro-crdt"} {
 		var installed struct{ Version string }
 		b, err := os.ReadFile(filepath.Join(scripts, "node_modules", name, "package.json"))
 		if err == nil {
 			err = json.Unmarshal(b, &installed)
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("%w: run make bench-text, which installs it", err)
 		}
+
 		all = append(all, rival{name: name + " " + installed.Version, command: []string{"node", filepath.Join(scripts, "replay.js"), name}})
 	}
+
 	r.Say("building")
 	node, err := child.Run(ctx, r.Dir, "node", "--version")
 	r.Environment += "; Node.js " + strings.TrimSpace(node.Output)
+
 	return all, errors.Join(err, child.Build(ctx, r.Root, source, native), wasm.Build(ctx, source, r.Dir))
 }
 
@@ -75,11 +84,13 @@ func (r *run) compare(ctx context.Context, name string, rivals []rival) error {
 	if err != nil {
 		return err
 	}
+
 	file := filepath.Join(r.Dir, "script.json")
 	script, err := json.Marshal(t.Script())
 	if err := errors.Join(err, os.WriteFile(file, script, 0o600)); err != nil {
 		return err
 	}
+
 	for round := range r.rounds {
 		r.Say("%s, round %d of %d", name, round+1, r.rounds)
 		for i := range rivals {
@@ -88,17 +99,23 @@ func (r *run) compare(ctx context.Context, name string, rivals []rival) error {
 			}
 		}
 	}
+
 	s := r.Section(fmt.Sprintf("%s, %d transactions", name, len(t.Transactions)), report.Row{"", "apply", "saved bytes", "load, edit and read"})
 	for _, v := range rivals {
 		s.Rows = append(s.Rows, report.Row{v.name, report.Nanos(v.apply.Median(report.Time)), int(v.saved), report.Nanos(v.load.Median(report.Time))})
 	}
-	native, page, yjs, loro := rivals[0], rivals[1], rivals[2], rivals[3]
+
+	native := rivals[0]
+	page := rivals[1]
+	yjs := rivals[2]
+	loro := rivals[3]
 	r.AtMost(name+": time natively ÷ Loro", report.Ratio(native.apply, loro.apply, report.Time), 0.5)
 	r.AtMost(name+": time in WebAssembly ÷ Yjs", report.Ratio(page.apply, yjs.apply, report.Time), 1)
 	r.AtMost(name+": loading natively ÷ Yjs", report.Ratio(native.load, yjs.load, report.Time), 1)
 	r.AtMost(name+": loading in WebAssembly ÷ Yjs", report.Ratio(page.load, yjs.load, report.Time), 1)
 	r.AtMost(name+": saved state ÷ Yjs", native.saved/yjs.saved, 1)
 	r.Figure(name+": saved state ÷ Loro without history (goal: 1)", native.saved/loro.saved)
+
 	return nil
 }
 
@@ -108,10 +125,12 @@ func (v *rival) replay(ctx context.Context, script string) error {
 	if err != nil {
 		return err
 	}
+
 	var result trace.Result
 	if err := json.Unmarshal([]byte(ran.Output), &result); err != nil || !result.Right {
 		return fmt.Errorf("%s does not give the final text: %s", v.name, ran.Output)
 	}
+
 	v.apply, v.load = append(v.apply, report.Cost{Time: result.Apply}), append(v.load, report.Cost{Time: stats.Median(result.Loads)})
 	v.saved = float64(result.Saved)
 	return nil

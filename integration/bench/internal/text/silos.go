@@ -34,18 +34,24 @@ func (s *silos) end() {
 // open returns a device of a new user that holds some texts. Devices begin at the silos in turn.
 func (s *silos) open(ctx context.Context, c edge.Config, keys ...string) (*edge.Node, error) {
 	var urls []string
-	user, first := fmt.Sprint("user", len(s.devices)), len(s.devices)%len(s.Silos)
+	user := fmt.Sprint("user", len(s.devices))
+	first := len(s.devices) % len(s.Silos)
 	for _, p := range slices.Concat(s.Silos[first:], s.Silos[:first]) {
 		urls = append(urls, p.Ready)
 	}
-	c.Grains, c.Sync, c.Token = papers.Shared(), strings.Join(urls, ","), func(context.Context) (string, error) { return user, nil }
+
+	c.Grains = papers.Shared()
+	c.Sync = strings.Join(urls, ",")
+	c.Token = func(context.Context) (string, error) { return user, nil }
 	n, err := edge.Open(ctx, c)
 	if err != nil {
 		return nil, err
 	}
+
 	s.devices = append(s.devices, n)
 	for _, key := range keys {
 		err = errors.Join(err, n.Hold(ctx, papers.Texts.At(n, key)))
 	}
+
 	return n, err
 }

@@ -19,12 +19,14 @@ const together = "friendsforever"
 func (r *run) traces(ctx context.Context) error {
 	s := r.Section("traces", report.Row{"", "transactions", "keystrokes", "bytes of one", "at most", "with signature", "at most", "final text"},
 		"A keystroke inserts one character, or deletes one.")
-	names, right := slices.Concat(compared, []string{"sveltecomponent", "json-crdt-blog-post", "friendsforever_flat", together}), 0
+	names := slices.Concat(compared, []string{"sveltecomponent", "json-crdt-blog-post", "friendsforever_flat", together})
+	right := 0
 	for _, name := range names {
 		t, err := r.read(name)
 		if err != nil {
 			return err
 		}
+
 		var bare, signed sizes
 		w := newWriters()
 		w.made = func(_ int, p trace.Patch, op *crdt.Text) error {
@@ -34,18 +36,22 @@ func (r *run) traces(ctx context.Context) error {
 			}
 			return ctx.Err()
 		}
+
 		if err := w.replay(t); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+
 		ok := w.texts[0].Value() == t.Final && w.texts[1].Value() == t.Final
 		if ok {
 			right++
 		}
+
 		s.Rows = append(s.Rows, report.Row{name, len(t.Transactions), bare.n, bare.mean(), bare.most, signed.mean(), signed.most, ok})
 		if slices.Contains(compared, name) {
 			r.AtMost(name+": bytes of the largest keystroke", float64(bare.most), 40)
 		}
 	}
+
 	r.Exactly("traces that give their final text", right, len(names))
 	return nil
 }
@@ -55,7 +61,9 @@ type sizes struct{ n, sum, most int }
 
 func (s *sizes) add(op *crdt.Text) {
 	bytes := len(op.Append(nil))
-	s.n, s.sum, s.most = s.n+1, s.sum+bytes, max(s.most, bytes)
+	s.n = s.n + 1
+	s.sum = s.sum + bytes
+	s.most = max(s.most, bytes)
 }
 
 func (s *sizes) mean() string { return report.Number(float64(s.sum) / float64(s.n)) }
@@ -67,6 +75,7 @@ func (r *run) read(name string) (trace.Trace, error) {
 	if name == together {
 		folder = "concurrent"
 	}
+
 	t, err := trace.Read(filepath.Join(r.Root, tracesDir, folder, name+".json.gz"))
 	switch {
 	case err != nil || r.transactions == 0:
@@ -74,9 +83,11 @@ func (r *run) read(name string) (trace.Trace, error) {
 	case name != together:
 		return t.First(r.transactions), nil
 	}
+
 	w := newWriters()
 	t.Transactions = t.Transactions[:r.transactions]
 	err = w.replay(t)
 	t.Final = w.texts[0].Value()
+
 	return t, err
 }

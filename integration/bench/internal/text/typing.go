@@ -41,20 +41,25 @@ func letters(random *rand.Rand, n int) string {
 // if there is one, after each keystroke.
 func (q request) typeAt(ctx context.Context, p variable.Place, then func() error) (err error) {
 	const word = 5
-	text, random, at := papers.Texts.At(p, q.Key), rand.New(rand.NewPCG(q.Seed, 0)), 0
+	text := papers.Texts.At(p, q.Key)
+	random := rand.New(rand.NewPCG(q.Seed, 0))
+	at := 0
 	for i := 0; i < q.Keystrokes && err == nil; i++ {
 		if i%word == 0 {
 			at = word + random.IntN(q.Length-2*word)
 		}
+
 		if i/word%2 == 0 {
 			err = text.Splice(ctx, at+i%word, 0, letters(random, 1))
 		} else {
 			err = text.Splice(ctx, at-i%word, 1, "")
 		}
+
 		if err == nil && then != nil {
 			err = then()
 		}
 	}
+
 	return err
 }
 
@@ -65,19 +70,23 @@ func (r *run) typing(ctx context.Context) error {
 		return err
 	}
 	defer s.end()
+
 	offline, err := r.writeTexts(ctx, s)
 	if err != nil {
 		return err
 	}
 	defer offline.Close()
+
 	online, err := s.open(ctx, edge.Config{Dir: filepath.Join(s.Dir, "writer")}, typedKeys...)
 	if err != nil {
 		return err
 	}
+
 	reader, err := s.open(ctx, edge.Config{Dir: filepath.Join(s.Dir, "reader")}, typedKeys...)
 	if err != nil {
 		return err
 	}
+
 	table := r.Section("processor time of a keystroke", report.Row{"", fmt.Sprint(r.small, " characters"), fmt.Sprint(r.large, " characters")})
 	for _, w := range []way{
 		{"offline", 10, true, false, func(q request) error { return q.typeAt(ctx, offline, nil) }},
@@ -92,28 +101,34 @@ func (r *run) typing(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
 	}
+
 	waiting := offline.Status().Pending
 	err = papers.Texts.At(offline, typedKeys[0]).Splice(ctx, r.small/2, piece, letters(rand.New(rand.NewPCG(1, 0)), 100_000))
 	r.Exactly("changes for a paste of 100,000 characters over a selection", offline.Status().Pending-waiting, 1)
+
 	return err
 }
 
 // writeTexts makes both texts. It returns a device that holds them in memory, and is offline.
 func (r *run) writeTexts(ctx context.Context, s *silos) (*edge.Node, error) {
 	r.Say("writing the texts")
-	kept, random := store.NewMemory(), rand.New(rand.NewPCG(1, 1))
+	kept := store.NewMemory()
+	random := rand.New(rand.NewPCG(1, 1))
 	n, err := s.open(ctx, edge.Config{Store: kept}, typedKeys...)
 	for i, length := range []int{r.small, r.large} {
 		for has := 0; has < length && err == nil; has += piece {
 			err = papers.Texts.At(n, typedKeys[i]).Splice(ctx, random.IntN(has+1), 0, letters(random, piece))
 		}
 	}
+
 	if err == nil {
 		err = errors.Join(rig.Flush(ctx, n), n.CatchUp(ctx), n.Close(), kept.Open())
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return edge.Open(ctx, edge.Config{Grains: papers.Shared(), Store: kept})
 }
 
@@ -135,27 +150,32 @@ func (r *run) typeInTurns(ctx context.Context, s *silos, w way, table *report.Se
 		if turn < 0 {
 			q.Keystrokes = 10
 		}
+
 		all := q.Keystrokes * r.rounds
 		before, _ := s.CPU() // 0 where the system does not tell
 		cost := report.Timed(all, func() {
 			err = w.do(q)
 			backoff.Sleep(ctx, afterwards)
 		})
+
 		if after, _ := s.CPU(); turn >= 0 {
 			devices[i] += cost.CPU
 			servers[i] += float64(after-before) / float64(all)
 		}
 	}
+
 	show := func(where string, cost [2]float64) {
 		name := "typed " + w.name + ", " + where
 		table.Rows = append(table.Rows, report.Row{name, report.Nanos(cost[0]), report.Nanos(cost[1])})
 		r.AtMost("keystroke "+name+": large text ÷ small", cost[1]/cost[0], 2)
 	}
+
 	if err == nil && w.devices {
 		show("on the devices", devices)
 	}
 	if err == nil && w.silos {
 		show("at the silos", servers)
 	}
+
 	return err
 }

@@ -43,6 +43,7 @@ func (w *writers) replay(t trace.Trace) error {
 			return err
 		}
 	}
+
 	return errors.Join(w.take(0, len(w.sent[1])), w.take(1, len(w.sent[0])))
 }
 
@@ -53,11 +54,14 @@ func (w *writers) edit(txn trace.Transaction) error {
 		if err == nil {
 			err = w.made(txn.Agent, p, op)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		ops = append(ops, op.Signed(crdt.Signature{}).Append(nil))
 	}
+
 	w.sent[txn.Agent] = append(w.sent[txn.Agent], ops)
 	return nil
 }
@@ -70,11 +74,14 @@ func (w *writers) take(agent, n int) error {
 			if err == nil {
 				err = w.needs(agent, op)
 			}
+
 			if err != nil {
 				return err
 			}
+
 			w.texts[agent].Join(op)
 		}
 	}
+
 	return nil
 }

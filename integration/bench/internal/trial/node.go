@@ -62,21 +62,28 @@ func newNode(s Setting, index int, wines *Wines, at *mesh.Node, c clock) *node {
 // start begins the updates, at a random time so that nodes do not act in step.
 func (n *node) start(ctx context.Context) {
 	n.started = n.clock.now()
-	update, left, interval := scenarios[n.Scenario].updates(&n.writer), n.updates(), n.Interval.Duration()
+	update := scenarios[n.Scenario].updates(&n.writer)
+	left := n.updates()
+	interval := n.Interval.Duration()
 	var next func()
 	next = func() {
 		made, err := update(ctx)
-		if n.fault = errors.Join(n.fault, err); made > 0 {
+		n.fault = errors.Join(n.fault, err)
+		if made > 0 {
 			n.figures.Made += made
 			n.figures.LastUpdate = n.clock.now().Sub(n.started)
 		}
-		if left--; left > 0 {
+
+		left--
+		if left > 0 {
 			n.clock.after(interval, next)
 			return
 		}
+
 		n.mark(ctx, finished)
 		n.awaitChanges(ctx)
 	}
+
 	n.clock.after(time.Duration(n.rand.Int64N(int64(interval))), next)
 }
 
@@ -98,23 +105,27 @@ func (n *node) awaitChanges(ctx context.Context) {
 		n.soon(func() { n.awaitChanges(ctx) })
 		return
 	}
+
 	n.figures.SeenAtComplete = n.figures.Seen
-	if n.mark(ctx, complete); n.index == 0 {
+	n.mark(ctx, complete)
+	if n.index == 0 {
 		n.awaitOthers(ctx)
 	}
 }
 
 func (n *node) awaitOthers(ctx context.Context) {
-	if _, n.figures.Over = n.callRoll(ctx, complete); !n.figures.Over {
+	_, n.figures.Over = n.callRoll(ctx, complete)
+	if !n.figures.Over {
 		n.soon(func() { n.awaitOthers(ctx) })
 		return
 	}
+
 	for _, at := range n.at.Status().LastNews { // exact, unlike the time of this look
 		n.figures.OverAt = max(n.figures.OverAt, at.Sub(n.started))
 	}
 }
 
-// callRoll reads the marks. It says whether all nodes have reached a stage, and then how many changes they have made, modulo
+// callRoll reads the marks. It reports whether all nodes have reached a stage, and then how many changes they have made, modulo
 // 65,536.
 func (n *node) callRoll(ctx context.Context, s stage) (made uint16, all bool) {
 	if err := marks.On(n.at).Read(ctx, func(r *Roll) { made, all = r.reached(n.Nodes, s) }); err != nil {
@@ -130,15 +141,21 @@ func (n *node) read(ctx context.Context) reading {
 		scenarios[n.Scenario].count(ctx, &c)
 		f.Seen, f.Hash, n.counted, n.fault = c.changes, c.hash, status.Changes, errors.Join(n.fault, c.err)
 	}
+
 	for name, at := range status.LastNews {
 		if name != marks.Name {
 			f.LastNews = max(f.LastNews, at.Sub(n.started))
 		}
 	}
+
 	f.Above, f.Below, f.Entries = n.above, n.below, int(status.Entries)
-	f.Messages, f.Bytes, f.SyncBytes = status.Overlay.Packets, status.Overlay.Bytes, int(status.Sent)
-	if f.Fault = ""; n.fault != nil || len(status.Troubles) > 0 {
+	f.Messages = status.Overlay.Packets
+	f.Bytes = status.Overlay.Bytes
+	f.SyncBytes = int(status.Sent)
+	f.Fault = ""
+	if n.fault != nil || len(status.Troubles) > 0 {
 		f.Fault = errors.Join(append(status.Troubles, n.fault)...).Error()
 	}
+
 	return *f
 }

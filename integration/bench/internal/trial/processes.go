@@ -48,22 +48,27 @@ func (p *processes) launch(ctx context.Context, s Setting, o Options) error {
 		if s.Scenario == "wine" {
 			a.WinesDir = o.Wines.dir
 		}
+
 		for _, c := range s.contacts(index) {
 			a.Contacts = append(a.Contacts, peers[c])
 		}
+
 		text, err := json.Marshal(a)
 		if err != nil {
 			return err
 		}
+
 		c, err := child.Spawn(ctx, nodeRole, string(text))
 		if err != nil {
 			return err
 		}
+
 		p.children = append(p.children, c)
 		if err := json.Unmarshal([]byte(c.Ready), &peers[index]); err != nil {
 			return fmt.Errorf("node %d began with %q: the program must call ServeIfNode first", index+1, c.Ready)
 		}
 	}
+
 	return nil
 }
 
@@ -79,16 +84,19 @@ func ask[T reading | overlay.Report](ctx context.Context, children []*child.Proc
 	for _, c := range children {
 		_ = c.Tell(order) // Hear says why a process has ended
 	}
+
 	answers := make([]T, len(children))
 	for i, c := range children {
 		line, err := c.Hear(ctx, time.Minute)
 		if err == nil {
 			err = json.Unmarshal([]byte(line), &answers[i])
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("node %d: %w", i+1, err)
 		}
 	}
+
 	return answers, nil
 }
 
@@ -104,7 +112,7 @@ func (p *processes) connected(ctx context.Context) (bool, error) {
 	return err == nil && Connected(reports), err
 }
 
-// Connected says whether the nodes form one component by links that both ends have.
+// Connected reports whether the nodes form one component by links that both ends have.
 func Connected(reports []overlay.Report) bool {
 	byID := func(a, b overlay.Peer) int { return cmp.Compare(a.ID, b.ID) }
 	s := overlay.Snapshot{Nodes: slices.SortedFunc(slices.Values(reports), func(a, b overlay.Report) int { return byID(a.Peer, b.Peer) })}
@@ -131,5 +139,6 @@ func (p *processes) memory() int {
 		_, most := c.Memory()
 		mebibytes += most
 	}
+
 	return int(mebibytes*(1<<20)) / len(p.children)
 }

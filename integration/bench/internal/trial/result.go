@@ -56,10 +56,15 @@ func (r Result) Least() int { return r.Changes * (r.Nodes - 1) }
 func (r Result) Overhead() float64 { return float64(r.Entries) / float64(max(1, r.Least())) }
 
 func (r *Result) sample(at time.Duration, readings []reading) {
-	made, seen, bytes := 0, 0, 0
+	made := 0
+	seen := 0
+	bytes := 0
 	for _, n := range readings {
-		made, seen, bytes = made+n.Made, seen+n.Seen, bytes+n.Bytes
+		made = made + n.Made
+		seen = seen + n.Seen
+		bytes = bytes + n.Bytes
 	}
+
 	// Processes are read one after another, so one may have seen what another had not made yet.
 	lacking := max(0, float64(made*len(readings)-seen)/float64(len(readings)))
 	r.Samples = append(r.Samples, Sample{seconds(at), math.Round(lacking*100) / 100, bytes})
@@ -70,15 +75,23 @@ func (r *Result) conclude(readings []reading) {
 	var lastUpdate, lastNews time.Duration
 	above, below := 0, 0
 	for _, n := range readings {
-		r.Changes, r.Entries, r.SyncBytes = r.Changes+n.Made, r.Entries+n.Entries, r.SyncBytes+n.SyncBytes
-		r.Messages, r.Bytes = r.Messages+n.Messages, r.Bytes+n.Bytes
-		lastUpdate, lastNews = max(lastUpdate, n.LastUpdate), max(lastNews, n.LastNews)
-		above, below = above+n.Above, below+n.Below
+		r.Changes = r.Changes + n.Made
+		r.Entries = r.Entries + n.Entries
+		r.SyncBytes = r.SyncBytes + n.SyncBytes
+		r.Messages = r.Messages + n.Messages
+		r.Bytes = r.Bytes + n.Bytes
+		lastUpdate = max(lastUpdate, n.LastUpdate)
+		lastNews = max(lastNews, n.LastNews)
+		above = above + n.Above
+		below = below + n.Below
 	}
+
 	if below > 0 {
 		r.Outcome = math.Round(1000*float64(above)/float64(below)) / 10
 	}
-	if r.Failure = judge(readings, r.Changes); r.Failure == "" {
+
+	r.Failure = judge(readings, r.Changes)
+	if r.Failure == "" {
 		r.Converged, r.Detected = seconds(max(0, lastNews-lastUpdate)), seconds(readings[0].OverAt-lastUpdate)
 		r.Rounds = int(math.Ceil(float64(r.Converged / r.Period)))
 	}
@@ -97,8 +110,10 @@ func judge(readings []reading, changes int) (failure string) {
 			return fmt.Sprintf("node %d called itself complete with %d of %d changes", i+1, n.SeenAtComplete, changes)
 		}
 	}
+
 	if !readings[0].Over {
 		return "the convergence structure did not report completion in time"
 	}
+
 	return ""
 }

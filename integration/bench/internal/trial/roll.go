@@ -54,17 +54,19 @@ func (r *Roll) list() []mark {
 	return r.marks
 }
 
-// reached says whether all nodes have reached a stage, and then sums their changes.
+// reached reports whether all nodes have reached a stage, and then sums their changes.
 func (r *Roll) reached(nodes int, s stage) (changes uint16, all bool) {
 	if r.Size() < nodes {
 		return 0, false
 	}
+
 	for _, m := range r.marks {
 		if stage(m&1) < s {
 			return 0, false
 		}
 		changes += uint16(m >> 1)
 	}
+
 	return changes, true
 }
 
@@ -76,9 +78,11 @@ func (r *Roll) minus(o *Roll) *Roll {
 			greater = append(greater, m)
 		}
 	}
+
 	if greater == nil {
 		return nil
 	}
+
 	return &Roll{greater}
 }
 
@@ -88,6 +92,7 @@ func (r *Roll) Join(delta *Roll) *Roll {
 	if novelty == nil {
 		return nil
 	}
+
 	old, joined := r.marks, make([]mark, 0, r.Size()+novelty.Size())
 	for _, m := range novelty.marks {
 		for ; len(old) > 0 && old[0] < m; old = old[1:] {
@@ -95,8 +100,10 @@ func (r *Roll) Join(delta *Roll) *Roll {
 				joined = append(joined, old[0])
 			}
 		}
+
 		joined = append(joined, m)
 	}
+
 	r.marks = append(joined, old...)
 	return novelty
 }
@@ -147,25 +154,32 @@ func (r *Roll) Append(b []byte) []byte {
 	var next uint64
 	for _, m := range r.list() {
 		b = binary.AppendUvarint(b, m.node()-next)
-		b, next = binary.AppendUvarint(b, uint64(m%(1<<nodeShift))), m.node()+1
+		b = binary.AppendUvarint(b, uint64(m%(1<<nodeShift)))
+		next = m.node() + 1
 	}
+
 	return b
 }
 
 // DecodeRoll reads what Append has written.
 func DecodeRoll(b []byte) (*Roll, error) {
-	r, malformed := &Roll{}, false
+	r := &Roll{}
+	malformed := false
 	below := func(limit uint64) uint64 {
 		n, size := binary.Uvarint(b)
 		padded := size > 1 && b[size-1] == 0
-		malformed, b = malformed || size <= 0 || padded || n >= limit, b[max(0, size):]
+		malformed = malformed || size <= 0 || padded || n >= limit
+		b = b[max(0, size):]
 		return n
 	}
+
 	for node := uint64(0); len(b) > 0; node++ {
 		node += below(maxNodes - node)
-		if r.marks = append(r.marks, mark(node<<nodeShift|below(1<<nodeShift))); malformed {
+		r.marks = append(r.marks, mark(node<<nodeShift|below(1<<nodeShift)))
+		if malformed {
 			return nil, errors.New("a mark of the convergence structure is malformed or out of range")
 		}
 	}
+
 	return r, nil
 }

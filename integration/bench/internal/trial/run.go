@@ -32,7 +32,7 @@ type nodes interface {
 	wait(ctx context.Context, d time.Duration) error
 	connected(ctx context.Context) (bool, error)
 	start(ctx context.Context) error
-	// over says whether the first node has seen that all are complete.
+	// over reports whether the first node has seen that all are complete.
 	over(ctx context.Context) (bool, error)
 	read(ctx context.Context) ([]reading, error)
 	// memory is in bytes for each node.
@@ -48,16 +48,20 @@ func Run(ctx context.Context, s Setting, o Options) (r Result, err error) {
 	if s.Scenario == "wine" && o.Wines == nil {
 		return r, errors.New("the scenario wine needs Options.Wines: call LoadWines")
 	}
+
 	began := time.Now()
 	if s.Processes {
 		p := &processes{}
-		if err = p.launch(ctx, s, o); err == nil {
+		err = p.launch(ctx, s, o)
+		if err == nil {
 			r, err = conduct(ctx, s, o, p)
 		}
+
 		err = errors.Join(err, p.stop())
 	} else {
 		r, err = conduct(ctx, s, o, simulate(s, o))
 	}
+
 	r.Took = seconds(time.Since(began))
 	return r, err
 }
@@ -69,14 +73,17 @@ func conduct(ctx context.Context, s Setting, o Options, all nodes) (Result, erro
 		r.Failure = "the overlay did not connect all nodes in time"
 		return r, err
 	}
+
 	r.Formed = seconds(all.now())
 	if err := all.wait(ctx, s.settle()); err != nil {
 		return r, err
 	}
+
 	started := all.now()
 	if err := all.start(ctx); err != nil {
 		return r, err
 	}
+
 	for over := false; ; {
 		at := all.now() - started
 		final := over || at >= s.limit()
@@ -84,16 +91,20 @@ func conduct(ctx context.Context, s Setting, o Options, all nodes) (Result, erro
 		if err != nil {
 			return r, err
 		}
+
 		r.sample(at, readings)
 		r.Memory = max(r.Memory, all.memory())
 		if final {
 			r.conclude(readings)
 			return r, nil
 		}
+
 		if o.Progress != nil {
 			o.Progress(min(0.99, float64(at)/float64(s.Duration.Duration()+12*s.Period.Duration())))
 		}
-		if over, err = waitFor(ctx, all, s.sampling(), 50*time.Millisecond, all.over); err != nil {
+
+		over, err = waitFor(ctx, all, s.sampling(), 50*time.Millisecond, all.over)
+		if err != nil {
 			return r, err
 		}
 	}
@@ -108,6 +119,7 @@ func waitFor(ctx context.Context, all nodes, limit, step time.Duration, holds fu
 			return yes, err
 		}
 	}
+
 	return false, nil
 }
 
@@ -127,5 +139,6 @@ func (s Setting) contacts(index int) []int {
 	case s.Membership == "static":
 		return []int{index - 1, (index - 1) / 2}
 	}
+
 	return []int{0}
 }

@@ -70,9 +70,12 @@ func (c *census) set(ctx context.Context, v numbers) {
 	var state []byte
 	unread := wire.Of(c.at).Read(ctx, v.On(c.at).ID(), func(o wire.Object) { state = o.State() })
 	s, err := crdt.SetCodec(number).Decode(state)
-	if c.err = errors.Join(c.err, unread, err); err != nil {
+	c.err = errors.Join(c.err, unread, err)
+
+	if err != nil {
 		return
 	}
+
 	c.changes, c.hash = c.changes+2*dots(s)-s.Size(), c.hash+s.Hash()
 }
 
@@ -89,10 +92,12 @@ func entriesOf(name string, delta []byte) int {
 	if name == marks.Name {
 		return 0
 	}
+
 	s, err := crdt.SetCodec(number).Decode(delta)
 	if err != nil {
 		panic(err) // this process has encoded it
 	}
+
 	return dots(s)
 }
 
@@ -128,6 +133,7 @@ var set = scenario{
 				removed++
 				return 1, elements.On(w.at).Remove(ctx, element(removed))
 			}
+
 			added++
 			return 1, elements.On(w.at).Add(ctx, element(added))
 		}
@@ -151,12 +157,14 @@ var ads = scenario{
 		if w.index == 0 {
 			return advertiser(w)
 		}
+
 		return func(ctx context.Context) (int, error) {
 			all, err := offered.On(w.at).All(ctx)
 			choice := slices.Collect(all)
 			if len(choice) == 0 {
 				return 0, err
 			}
+
 			w.above++
 			return 1, impressions.At(w.at, int64(choice[w.rand.IntN(len(choice))])).Add(ctx, 1)
 		}
@@ -168,14 +176,17 @@ func advertiser(w *writer) update {
 	for ad, share := range orders {
 		order := max(1, share*(w.Nodes-1)*w.updates()/100)
 		running, ordered = append(running, uint64(ad)), append(ordered, uint64(order))
-		w.above, w.below = w.above-order, w.below+order
+		w.above = w.above - order
+		w.below = w.below + order
 	}
+
 	published := false
 	return func(ctx context.Context) (int, error) {
 		if !published {
 			published = true
 			return len(running), offered.On(w.at).Add(ctx, running...)
 		}
+
 		var filled []uint64
 		for _, ad := range running {
 			if shown, err := impressions.At(w.at, int64(ad)).Value(ctx); err != nil {
@@ -184,6 +195,7 @@ func advertiser(w *writer) update {
 				filled = append(filled, ad)
 			}
 		}
+
 		running = without(running, filled)
 		return len(filled), offered.On(w.at).Remove(ctx, filled...)
 	}

@@ -24,11 +24,13 @@ func ServeIfNode() {
 	if len(os.Args) != 3 || os.Args[1] != nodeRole {
 		return
 	}
+
 	signal.Ignore(os.Interrupt) // the parent gets it too, and stops its nodes
 	if err := serve(os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+
 	os.Exit(0)
 }
 
@@ -55,22 +57,30 @@ func serve(text string) (err error) {
 	if err := a.Setting.Validate(); err != nil {
 		return err
 	}
+
 	var wines *Wines
 	if a.Setting.Scenario == "wine" {
-		if wines, err = LoadWines(a.WinesDir); err != nil {
+		wines, err = LoadWines(a.WinesDir)
+		if err != nil {
 			return err
 		}
 	}
+
 	var contacts []string
 	for _, c := range a.Contacts {
 		contacts = append(contacts, c.Addr)
 	}
-	ctx, cfg, p := context.Background(), a.Setting.meshConfig(a.Index), &process{}
-	cfg.Listen, cfg.Join = "127.0.0.1:0", strings.Join(contacts, ",")
+
+	ctx := context.Background()
+	cfg := a.Setting.meshConfig(a.Index)
+	p := &process{}
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Join = strings.Join(contacts, ",")
 	at, err := mesh.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}
+
 	n := newNode(a.Setting, a.Index, wines, at, p) // it stores nothing, and ends with the process
 	answers := json.NewEncoder(os.Stdout)
 	err = answers.Encode(at.Status().Self)
@@ -81,6 +91,7 @@ func serve(text string) (err error) {
 			err = answers.Encode(overlay.Report{Peer: status.Self, Links: status.Neighbours})
 			continue
 		}
+
 		var r reading
 		p.locked(func() {
 			if order == orderStart {
@@ -88,7 +99,9 @@ func serve(text string) (err error) {
 			}
 			r = n.read(ctx)
 		})
+
 		err = answers.Encode(r)
 	}
+
 	return err
 }

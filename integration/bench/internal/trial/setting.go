@@ -59,6 +59,7 @@ func (s Setting) Name() string {
 	if s.Processes {
 		name += "_processes"
 	}
+
 	return name
 }
 
@@ -70,35 +71,45 @@ func (s Setting) Validate() (err error) {
 			fail("unknown %s %q: choose from %s", what, name, strings.Join(names, ", "))
 		}
 	}
+
 	within := func(what string, v, least, most Seconds) {
 		if !(v >= least && v <= most) {
 			fail("the %s is %v: it must be from %v to %v", what, v, least, most)
 		}
 	}
+
 	oneOf("scenario", s.Scenario, Scenarios)
 	oneOf("membership", s.Membership, Memberships)
 	oneOf("synchronisation", s.Sync, Syncs)
-	most, where := 20_000, "in the simulator"
+	most := 20_000
+	where := "in the simulator"
 	switch {
 	case s.Processes:
-		most, where = 256, "as processes"
+		most = 256
+		where = "as processes"
 	case s.Membership == "full-mesh":
-		most, where = 1024, "in a full mesh"
+		most = 1024
+		where = "in a full mesh"
 	case s.Membership == "client-server":
-		most, where = overlay.MaxLinks, "with one server"
+		most = overlay.MaxLinks
+		where = "with one server"
 	}
+
 	if s.Nodes < 2 || s.Nodes > most {
 		fail("the number of nodes is %d: it must be from 2 to %d %s", s.Nodes, most, where)
 	}
+
 	within("period", s.Period, 0.05, 3600)
 	within("interval", s.Interval, 0.001, 3600)
 	within("duration", s.Duration, max(s.Interval, 0.001), 86400)
+
 	switch {
 	case !(s.Loss >= 0 && s.Loss <= 30):
 		fail("the loss is %g %%: it must be from 0 to 30", s.Loss)
 	case s.Loss > 0 && s.Processes:
 		fail("only the simulator loses messages: use no loss with processes")
 	}
+
 	return err
 }
 

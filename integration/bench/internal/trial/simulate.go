@@ -29,8 +29,12 @@ func simulate(s Setting, o Options) *simulation {
 		runtime.GC() // pools need two collections to let go of what earlier runs have left
 		w.baseline = liveHeap()
 	}
+
 	network := overlaytest.SimConfig()
-	network.Loss, network.Trace, network.MaxEvents = s.Loss/100, 1, 1<<31-1
+	network.Loss = s.Loss / 100
+	network.Trace = 1
+	network.MaxEvents = 1<<31 - 1
+
 	w.mesh = meshtest.New(sim.New(s.Seed, network), s.meshConfig(0))
 	for index := range s.Nodes {
 		var contacts []machine.NodeID
@@ -39,6 +43,7 @@ func simulate(s Setting, o Options) *simulation {
 		}
 		w.nodes = append(w.nodes, newNode(s, index, o.Wines, w.mesh.Node(w.mesh.Add(contacts...)), simulated{w.mesh}))
 	}
+
 	return w
 }
 

@@ -11,18 +11,26 @@ func Standard() (settings []Setting) {
 	for _, scenario := range Scenarios {
 		for _, nodes := range []int{8, 16, 32} {
 			s := Lasp(nodes)
-			s.Scenario, s.Duration = scenario, 120
+			s.Scenario = scenario
+			s.Duration = 120
+
 			for _, s.Membership = range Memberships {
 				settings = append(settings, s)
 			}
+
 			if scenario == "counter" {
 				s.Membership = "hyparview"
-				flood, state, lossy := s, s, s
-				flood.Sync, state.Sync, lossy.Loss = "flood", "state", 5
+				flood := s
+				state := s
+				lossy := s
+				flood.Sync = "flood"
+				state.Sync = "state"
+				lossy.Loss = 5
 				settings = append(settings, flood, state, lossy)
 			}
 		}
 	}
+
 	return settings
 }
 
@@ -41,5 +49,6 @@ func Committed(s Setting) string {
 			return strings.TrimSpace(line)
 		}
 	}
+
 	return ""
 }

@@ -43,10 +43,12 @@ func LoadWines(dir string) (*Wines, error) {
 		return nil, fmt.Errorf("the wine scenario needs the X-Wines data set: %w", err)
 	}
 	defer f.Close()
+
 	users, err := readRatings(f)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not the ratings of X-Wines: %w", file, err)
 	}
+
 	return &Wines{dir, users}, nil
 }
 
@@ -57,6 +59,7 @@ func (d *Wines) Hash() (h uint64) {
 			h = h*1099511628211 + p
 		}
 	}
+
 	return h
 }
 
@@ -65,15 +68,18 @@ func readRatings(compressed io.Reader) (users [][]uint64, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rows := csv.NewReader(text)
 	want := []string{"RatingID", "UserID", "WineID", "Vintage", "Rating", "Date"}
 	if header, err := rows.Read(); err != nil || !slices.Equal(header, want) {
 		return nil, fmt.Errorf("the first line must name the columns %v", want)
 	}
+
 	type rating struct {
 		pick uint64
 		date string
 	}
+
 	byUser := map[uint64][]rating{}
 	for {
 		row, err := rows.Read()
@@ -82,6 +88,7 @@ func readRatings(compressed io.Reader) (users [][]uint64, err error) {
 		} else if err != nil {
 			return nil, err
 		}
+
 		user, err1 := strconv.ParseUint(row[1], 10, 32)
 		wine, err2 := strconv.ParseUint(row[2], 10, 32)
 		stars, err3 := strconv.ParseFloat(row[4], 64)
@@ -89,21 +96,26 @@ func readRatings(compressed io.Reader) (users [][]uint64, err error) {
 			line, _ := rows.FieldPos(0)
 			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
+
 		if stars >= 4 {
 			byUser[user] = append(byUser[user], rating{pick(uint32(user), uint32(wine)), row[5]})
 		}
 	}
+
 	if len(byUser) == 0 {
 		return nil, errors.New("it has no rating of 4 or more")
 	}
+
 	for _, user := range slices.Sorted(maps.Keys(byUser)) {
 		slices.SortStableFunc(byUser[user], func(a, b rating) int { return cmp.Compare(a.date, b.date) })
 		var picks []uint64
 		for _, r := range byUser[user] {
 			picks = append(picks, r.pick)
 		}
+
 		users = append(users, picks)
 	}
+
 	return users, nil
 }
 
@@ -130,32 +142,43 @@ var wine = scenario{
 		c.set(ctx, suggestions)
 	},
 	updates: func(w *writer) update {
-		picks, last, made := w.wines.of(w), map[uint32][]uint64{}, map[uint64]bool{}
+		picks := w.wines.of(w)
+		last := map[uint32][]uint64{}
+		made := map[uint64]bool{}
 		return func(ctx context.Context) (int, error) {
 			if len(picks) == 0 {
 				return 0, nil
 			}
+
 			liked := picks[0]
 			picks = picks[1:]
 			user, _ := unpick(liked)
-			if w.below++; slices.Contains(last[user], liked) {
+			w.below++
+
+			if slices.Contains(last[user], liked) {
 				w.above++
 			}
+
 			changes := 1
 			if made[liked] { // another vintage: the addition replaces the earlier one
 				changes++
 			}
+
 			made[liked] = true
 			if err := likes.On(w.at).Add(ctx, liked); err != nil {
 				return 0, err
 			}
+
 			all, err := likes.On(w.at).All(ctx)
 			if err != nil {
 				return 0, err
 			}
+
 			now := recommend(slices.Collect(all), user)
-			add, remove := without(now, last[user]), without(last[user], now)
+			add := without(now, last[user])
+			remove := without(last[user], now)
 			last[user] = now
+
 			return changes + len(add) + len(remove), suggestions.On(w.at).Change(ctx, add, remove)
 		}
 	},
@@ -170,17 +193,22 @@ func recommend(favourites []uint64, user uint32) []uint64 {
 			own[wine] = true
 		}
 	}
-	votes, score := map[uint32]int{}, map[uint64]int{}
+
+	votes := map[uint32]int{}
+	score := map[uint64]int{}
+
 	for _, p := range favourites {
 		if other, wine := unpick(p); other != user && own[wine] {
 			votes[other]++
 		}
 	}
+
 	for _, p := range favourites {
 		if other, wine := unpick(p); votes[other] > 0 && !own[wine] {
 			score[pick(user, wine)] += votes[other]
 		}
 	}
+
 	best := slices.SortedFunc(maps.Keys(score), func(a, b uint64) int { return cmp.Or(score[b]-score[a], cmp.Compare(a, b)) })
 	return slices.Clone(best[:min(recommended, len(best))])
 }

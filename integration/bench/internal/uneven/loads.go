@@ -51,7 +51,8 @@ type Result struct {
 // note counts the moves between two views.
 func (r *Result) note(old, t *view.Table, hot int) {
 	for _, row := range view.DiffOf(old, t).Moved {
-		if r.Moved++; row.Slot == hot {
+		r.Moved++
+		if row.Slot == hot {
 			r.HotMoved++
 		}
 	}
@@ -92,6 +93,7 @@ func bound(calls []float64) float64 {
 	for k := 0; k*Silos < len(calls); k++ {
 		least = max(least, s[k*Silos+1]-s[k*Silos-k])
 	}
+
 	return least
 }
 
@@ -103,5 +105,6 @@ func busiest(t *view.Table, kind string, slots []float64) (most float64) {
 		silos[row.Holder] += calls
 		most = max(most, silos[row.Holder])
 	}
+
 	return most
 }

@@ -41,34 +41,46 @@ type fleet struct {
 func Run(ctx context.Context, l Load, calls int) (r Result, err error) {
 	f := &fleet{Cluster: rig.New(silo.Config{Grains: shop.Grains(), BalanceEvery: Every}, rig.Addrs(Silos, "silo-%d:1")...)}
 	defer func() { err = errors.Join(err, f.stop()) }()
+
 	if err := f.start(ctx); err != nil {
 		return r, err
 	}
+
 	const batches = 100 // each is shorter than the three rounds between two moves of a slot
-	first, byGrain, hot := f.client.View(), sumsOf(l.weights()), f.counter(0).GrainID()
-	seen, made := first, make([]atomic.Int64, l.Grains)
+	first := f.client.View()
+	byGrain := sumsOf(l.weights())
+	hot := f.counter(0).GrainID()
+	seen := first
+	made := make([]atomic.Int64, l.Grains)
 	for batch := range batches {
 		if batch == batches*4/5 {
 			clear(made)
 			clear(f.turns[:])
 		}
+
 		if err := f.call(ctx, byGrain, made, calls/batches); err != nil {
 			return r, err
 		}
+
 		now := f.client.View()
 		r.note(seen, now, view.Slot(hot))
 		seen = now
 	}
-	counted, slots := make([]float64, l.Grains), make([]float64, view.Slots)
+
+	counted := make([]float64, l.Grains)
+	slots := make([]float64, view.Slots)
 	for grain := range made {
 		counted[grain] = float64(made[grain].Load())
 		slots[view.Slot(f.counter(grain).GrainID())] += counted[grain]
 	}
+
 	least := bound(counted)
 	r.Before = busiest(first, hot.Kind(), slots) / least
+
 	for i := range f.turns {
 		r.After = max(r.After, float64(f.turns[i].Load())/least)
 	}
+
 	return r, nil
 }
 
@@ -88,32 +100,40 @@ func (f *fleet) call(ctx context.Context, byGrain sums, made []atomic.Int64, cal
 					return err
 				}
 			}
+
 			return nil
 		})
 	}
+
 	return all.Wait()
 }
 
 func (f *fleet) start(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for i := range f.Configs {
 		f.Configs[i].Incoming = []grains.Interceptor{func(ctx context.Context, _ grains.CallInfo, next func(context.Context) error) error {
 			f.turns[i].Add(1)
 			return next(ctx)
 		}}
 	}
+
 	if err := f.Start(ctx); err != nil {
 		return err
 	}
-	if f.client, err = f.Connect(ctx, cluster.Config{Grains: shop.Shared()}); err != nil {
+
+	f.client, err = f.Connect(ctx, cluster.Config{Grains: shop.Shared()})
+	if err != nil {
 		return err
 	}
+
 	for t := f.client.View(); len(t.Living()) < Silos || !t.MayBalance(); t = f.client.View() {
 		if !backoff.Sleep(ctx, 10*time.Millisecond) {
 			return fmt.Errorf("the silos do not share the slots: %v", t)
 		}
 	}
+
 	return nil
 }
 

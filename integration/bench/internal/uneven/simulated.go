@@ -49,6 +49,7 @@ func Simulate(l Load, seed uint64) Result {
 	s := sim.New(seed, sim.Config[any]{Loss: 0.005, Duplicate: 0.05})
 	w := &world{registry: view.NewRegistry(), counts: map[view.SiloID]*[view.Slots]uint64{}}
 	s.AddNode(leader, w.bootLeader)
+
 	var founding []view.Command
 	for i := range machine.NodeID(Silos) {
 		run := view.Run{ID: view.SiloID(fmt.Sprint(seed, "/", i)), Incarnation: 1}
@@ -56,6 +57,7 @@ func Simulate(l Load, seed uint64) Result {
 		founding = append(founding, view.Join{Member: m}, view.Ready{Run: run})
 		s.AddNode(i+1, func(env *sim.Env[any]) sim.Handler[any] { return w.bootSilo(env, m) })
 	}
+
 	w.apply(founding...)
 
 	slotOf := func(grain int) int {
@@ -65,19 +67,25 @@ func Simulate(l Load, seed uint64) Result {
 	for grain, weight := range weights {
 		slots[slotOf(grain)] += weight
 	}
-	least, bySlot := bound(weights), sumsOf(slots)
+
+	least := bound(weights)
+	bySlot := sumsOf(slots)
 	w.hot, w.result = slotOf(0), Result{Before: busiest(w.registry.Table(), kind, slots) / least}
 	s.RunFor(roundTime / 2)
+
 	for range Rounds {
 		var calls [view.Slots]uint64
 		for range RoundCalls {
 			calls[bySlot.draw(s.Rand())]++
 		}
+
 		for row := range w.registry.Table().Rows {
 			w.counts[row.Holder.ID][row.Slot] += calls[row.Slot]
 		}
+
 		s.RunFor(roundTime)
 	}
+
 	w.result.After = busiest(w.registry.Table(), kind, slots) / least
 	return w.result
 }
@@ -92,14 +100,17 @@ func (w *world) apply(commands ...view.Command) {
 
 func (w *world) bootLeader(env *sim.Env[any]) sim.Handler[any] {
 	var planner view.Planner
-	round, loads := 0, map[machine.NodeID]view.Load{}
+	round := 0
+	loads := map[machine.NodeID]view.Load{}
 	env.Every(roundTime, func() {
 		round++
 		clear(loads)
 		t := w.registry.Table()
+
 		for i := range machine.NodeID(Silos) {
 			env.Send(i+1, question{round})
 		}
+
 		env.After(time.Second, func() {
 			if len(loads) < Silos {
 				planner = view.Planner{}
@@ -108,6 +119,7 @@ func (w *world) bootLeader(env *sim.Env[any]) sim.Handler[any] {
 			}
 		})
 	})
+
 	return sim.HandlerFunc[any](func(from machine.NodeID, m any) {
 		switch m := m.(type) {
 		case answer:
@@ -125,6 +137,7 @@ func (w *world) bootSilo(env *sim.Env[any], m view.Member) sim.Handler[any] {
 	if err != nil {
 		panic(err)
 	}
+
 	env.Every(time.Second, func() {
 		effects := keeper.Step(env.Now(), view.Applied{Table: w.registry.Table()}, nil)
 		for _, e := range keeper.Step(env.Now(), view.Tick{}, effects) {
@@ -136,19 +149,24 @@ func (w *world) bootSilo(env *sim.Env[any], m view.Member) sim.Handler[any] {
 			}
 		}
 	})
-	counts, answered := new([view.Slots]uint64), 0
+
+	counts := new([view.Slots]uint64)
+	answered := 0
 	w.counts[m.ID] = counts
+
 	return sim.HandlerFunc[any](func(_ machine.NodeID, q any) {
 		a := answer{round: q.(question).round}
 		if a.round <= answered { // a real request runs at most once
 			return
 		}
+
 		row, _ := w.registry.Table().OfSlot(kind, 0)
 		for slot, calls := range counts {
 			if calls > 0 {
 				a.load.Slots = append(a.load.Slots, view.SlotLoad{Pool: row.Pool, Slot: slot, Calls: calls})
 			}
 		}
+
 		answered = a.round
 		clear(counts[:])
 		env.Send(leader, a)

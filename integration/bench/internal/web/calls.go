@@ -29,20 +29,26 @@ func (r *run) calls(ctx context.Context) error {
 		return err
 	}
 	defer server.Kill()
+
 	rounds, each := 9, 500
 	if r.Short {
-		rounds, each = 3, 150
+		rounds = 3
+		each = 150
 	}
+
 	section := &report.Section{
 		Title: "JSON calls", Columns: report.Row{"argument", "handler", "calls/s", "processor of the silo for each"},
-		Notes: []string{fmt.Sprintf("%d connections of another process, each to its own grain. Medians of %d rounds, in turns. Only Silo.API asks rules and counts quotas.", callers, rounds)},
+		Notes: []string{fmt.Sprintf("%d connections of another process, each to its own grain. Medians of %d rounds, in turns. "+
+			"Only Silo.API asks rules and counts quotas.", callers, rounds)},
 	}
+
 	var failed error
 	rival := func(path, method, body string, keyed bool) func() report.Cost {
 		call := func(n int) { failed = cmp.Or(failed, callAll(ctx, server.Ready+path, method, body, keyed, n)) }
 		call(20) // to warm up
 		return func() report.Cost { return serverCost(server, each, call) }
 	}
+
 	compare := func(load string, names []string, rivals ...func() report.Cost) ([]report.Costs, error) {
 		costs, err := report.Alternate(ctx, rounds, rivals...)
 		for i, c := range costs {
@@ -50,6 +56,7 @@ func (r *run) calls(ctx context.Context) error {
 		}
 		return costs, cmp.Or(err, failed)
 	}
+
 	for _, load := range loads {
 		costs, err := compare(load.name, []string{"handwritten", "Silo.API"},
 			rival("/own/grains/web.Room", load.method, load.body, false), rival("/api/grains/web.Room", load.method, load.body, false))
@@ -65,6 +72,7 @@ func (r *run) calls(ctx context.Context) error {
 			r.AtLeast(name, ratio, 0.7)
 		}
 	}
+
 	deposit := func(keyed bool) func() report.Cost {
 		return rival("/api/grains/web.Account", "Deposit", `{"amount":1}`, keyed)
 	}
@@ -72,6 +80,7 @@ func (r *run) calls(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.Figure("CPU of a call with an idempotency key ÷ without (goal: 1.3)", report.Ratio(costs[1], costs[0], report.CPU))
 	r.Sections = append(r.Sections, section)
 	return nil
@@ -89,8 +98,10 @@ func callAll(ctx context.Context, kindURL, method, body string, keyed bool, each
 				}
 				_, err = post(ctx, url, key, body)
 			}
+
 			return err
 		})
 	}
+
 	return all.Wait()
 }

@@ -22,13 +22,16 @@ func (r *run) node(ctx context.Context) error {
 	if err := wasm.BuildWorker(ctx, []string{filepath.Join(r.Root, "integration/bench/internal/edge/things")}, r.Dir); err != nil {
 		return err
 	}
+
 	program, err := os.ReadFile(filepath.Join(r.Dir, wasm.Program))
 	if err != nil {
 		return err
 	}
+
 	packed := float64(len(wasm.Compress(program, 11)))
 	r.Figure("offline node, KB with brotli", packed/1000)
 	r.Figure("offline node, times its size before there were queries (goal: 1.06)", packed/bytesBeforeQueries)
+
 	return nil
 }
 
@@ -37,18 +40,22 @@ func (r *run) tabs(ctx context.Context) error {
 	if err := child.Build(ctx, r.Root, "./integration/internal/web/server", "bin/web-server"); err != nil {
 		return err
 	}
+
 	web := filepath.Join(r.Root, "cluster/web")
 	if _, err := child.Run(ctx, web, "npm", "run", "build:browser"); err != nil {
 		return err
 	}
+
 	result, err := child.Run(ctx, web, "node", "--no-warnings", "build/browser/bench.js")
 	if err != nil {
 		return err
 	}
+
 	var seen struct{ Painted, Made, Arrived float64 }
 	if err := json.Unmarshal([]byte(result.Output), &seen); err != nil || seen.Made == 0 {
 		return fmt.Errorf("the script has printed no figures: %s", result.Output)
 	}
+
 	r.AtLeast("values painted while the server holds the node back", seen.Painted, 1)
 	r.Require("changes that arrive from three offline tabs, one killed", seen.Arrived, fmt.Sprint("= ", seen.Made), seen.Arrived == seen.Made)
 	return nil

@@ -36,52 +36,66 @@ type market struct {
 func (r *run) purchases(ctx context.Context) error {
 	each, kills := 1000/callers, 6
 	if r.Short {
-		each, kills = 10, 1
+		each = 10
+		kills = 1
 	}
+
 	var m market
 	silos, err := rig.Spawn(ctx, len(m.urls), r.Dir, rig.Role(siloRole))
 	if err != nil {
 		return err
 	}
 	defer silos.Kill()
+
 	for i, p := range silos.Silos {
 		m.urls[i].Store(p.Ready)
 	}
+
 	all, running := errgroup.WithContext(ctx)
 	all.Go(func() error { return m.buy(running, each) })
+
 	all.Go(func() error {
 		defer m.allowed.Store(math.MaxInt64)
+
 		for kill := range kills {
 			due := func(kill int) int64 { return int64((kill + 1) * callers * each / (kills + 1)) }
 			m.allowed.Store(due(kill+1) - 2*callers)
+
 			for m.bought.Load() < due(kill) {
 				if !backoff.Sleep(running, time.Millisecond) {
 					return running.Err()
 				}
 			}
+
 			i := kill % len(m.urls)
 			silos.Silos[i].Kill()
 			if err := silos.Restart(ctx, i); err != nil {
 				return err
 			}
+
 			m.urls[i].Store(silos.Silos[i].Ready)
 		}
+
 		return nil
 	})
+
 	if err := all.Wait(); err != nil {
 		return err
 	}
 	if err := m.buy(ctx, each); err != nil {
 		return err
 	}
+
 	a, err := m.insist(ctx, "tea/Balance", "", "")
 	if err != nil {
 		return err
 	}
+
 	counted, err := strconv.Atoi(a.body)
 	r.Exactly(fmt.Sprintf("purchases that have counted, over %d kills", kills), counted, callers*each)
 	r.AtMost("purchases with a wrong answer", float64(m.wrong.Load()), 0)
 	r.Figure("requests that had to be repeated", float64(m.repeated.Load()))
+
 	return err
 }
 
@@ -94,15 +108,20 @@ func (m *market) buy(ctx context.Context, each int) error {
 			for n := 1; n <= each && err == nil; n++ {
 				for m.bought.Load() >= m.allowed.Load() && backoff.Sleep(ctx, 10*time.Millisecond) {
 				}
+
 				var a answer
 				a, err = m.insist(ctx, fmt.Sprint(buyer, "/Purchase"), fmt.Sprint("order-", buyer, "-", n), `{"item":"tea","price":1}`)
-				if m.bought.Add(1); a.body != strconv.Itoa(funds-n) {
+				m.bought.Add(1)
+
+				if a.body != strconv.Itoa(funds-n) {
 					m.wrong.Add(1)
 				}
 			}
+
 			return err
 		})
 	}
+
 	return all.Wait()
 }
 
@@ -110,14 +129,17 @@ func (m *market) buy(ctx context.Context, each int) error {
 func (m *market) insist(ctx context.Context, path, key, body string) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
+
 	for first := true; ; first = false {
 		a, err := post(ctx, m.urls[rand.N(len(m.urls))].Load().(string)+"/api/grains/web.Account/"+path, key, body)
 		if a.status != 0 && a.status < http.StatusServiceUnavailable {
 			return a, err
 		}
+
 		if first {
 			m.repeated.Add(1)
 		}
+
 		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return a, errors.Join(err, ctx.Err())
 		}

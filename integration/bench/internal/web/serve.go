@@ -38,6 +38,7 @@ func routes(s *silo.Silo) http.Handler {
 	mux.Handle("POST /own/grains/web.Room/{key}/Echo", handwritten(func(r *http.Request, args struct{ Parcel web.Parcel }) (web.Parcel, error) {
 		return web.GetRoom(s, r.PathValue("key")).Echo(r.Context(), args.Parcel)
 	}))
+
 	return mux
 }
 
@@ -48,16 +49,19 @@ func handwritten[A, R any](call func(*http.Request, A) (R, error)) http.HandlerF
 			http.Error(w, err.Error(), http.StatusUnauthorized)
 			return
 		}
+
 		var args A
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&args); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
+
 		result, err := call(r, args)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
+
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(result) // Nobody is left to tell.
 	}
@@ -80,22 +84,27 @@ func post(ctx context.Context, url, key, body string) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
+
 	request.Header.Set("Authorization", "Bearer alice")
 	request.Header.Set("Content-Type", "application/json")
 	if key != "" {
 		request.Header.Set("Idempotency-Key", key)
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		return answer{}, err
 	}
 	defer response.Body.Close()
+
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		return answer{}, err
 	}
+
 	if response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s: %s", url, response.Status, text)
 	}
+
 	return answer{response.StatusCode, strings.TrimSpace(string(text))}, err
 }

@@ -20,6 +20,7 @@ func (r *run) values(ctx context.Context) error {
 	if found := valuesPassed.FindStringSubmatch(out.Output); err == nil && found != nil {
 		passed, err = strconv.Atoi(found[1])
 	}
+
 	r.Require("random values that come back from TypeScript unchanged", float64(passed), "all", passed > 0)
 	return err
 }

@@ -95,7 +95,9 @@ type task struct {
 func (t *task) Plan(ctx context.Context, board string, rank int64, assignee string) error {
 	return txn.Atomic(ctx, t, func(ctx context.Context) error {
 		return t.details.Update(ctx, func(d *Details) error {
-			d.Board, d.Rank, d.Assignee = board, rank, assignee
+			d.Board = board
+			d.Rank = rank
+			d.Assignee = assignee
 			return nil
 		})
 	})

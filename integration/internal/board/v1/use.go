@@ -37,11 +37,13 @@ func (build) Finish(ctx context.Context, p variable.Place, key, title string) er
 	if err != nil {
 		return err
 	}
+
 	for c := range cards {
 		if c.Title == title {
 			return errors.Join(Cards.At(p, key).Remove(ctx, c), Archive.At(p, key).Add(ctx, Done{Title: title}))
 		}
 	}
+
 	return fmt.Errorf("board %s has no card %q", key, title)
 }
 
@@ -50,6 +52,7 @@ func (build) Annotate(ctx context.Context, p variable.Place, key, name string, c
 	if err != nil {
 		return err
 	}
+
 	n.Text = change.Text
 	return Notes.At(p, key).Set(ctx, name, n)
 }
@@ -67,18 +70,23 @@ func (build) Read(ctx context.Context, p variable.Place, key string) (plain.Boar
 	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		return b, err
 	}
+
 	for c := range cards {
 		plain.Put(b.Cards, c.Title, plain.Card{Title: c.Title, Owner: c.Owner})
 	}
+
 	for d := range archive {
 		plain.Put(b.Done, d.Title, 0)
 	}
+
 	for name, n := range notes {
 		b.Notes[name] = plain.Note{Text: n.Text}
 	}
+
 	for label := range labels {
 		b.Labels[label] = true
 	}
+
 	return b, nil
 }
 
@@ -87,12 +95,14 @@ func (build) Load(ctx context.Context, p variable.Place, key string) (map[string
 	if err != nil {
 		return nil, err
 	}
+
 	load := map[string]int64{}
 	for e := range all {
 		if e.Key.Board == key {
 			plain.Put(load, e.Key.Owner, e.Value)
 		}
 	}
+
 	return load, nil
 }
 

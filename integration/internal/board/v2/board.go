@@ -133,7 +133,8 @@ type task struct {
 func (t *task) Plan(ctx context.Context, board string, rank int64, assignee string) error {
 	return txn.Atomic(ctx, t, func(ctx context.Context) error {
 		return t.details.Update(ctx, func(d *Details) error {
-			d.Board, d.Rank = board, rank
+			d.Board = board
+			d.Rank = rank
 			d.First, d.Last, _ = strings.Cut(assignee, " ")
 			return nil
 		})

@@ -47,11 +47,13 @@ func (build) Finish(ctx context.Context, p variable.Place, key, title string) er
 	if err != nil {
 		return err
 	}
+
 	for c := range cards {
 		if c.Title == title {
 			return errors.Join(Cards.At(p, key).Remove(ctx, c), Archive.At(p, key).Add(ctx, Done{Title: title, Points: c.Points}))
 		}
 	}
+
 	return fmt.Errorf("board %s has no card %q", key, title)
 }
 
@@ -60,6 +62,7 @@ func (build) Annotate(ctx context.Context, p variable.Place, key, name string, c
 	if err != nil {
 		return err
 	}
+
 	n.Text, n.Color = change.Text, cmp.Or(change.Color, n.Color)
 	return Notes.At(p, key).Set(ctx, name, n)
 }
@@ -79,15 +82,19 @@ func (of build) Read(ctx context.Context, p variable.Place, key string) (plain.B
 	if err := errors.Join(err1, err2, err3, of.readLabels(ctx, p, key, b.Labels)); err != nil {
 		return b, err
 	}
+
 	for c := range cards {
 		plain.Put(b.Cards, c.Title, plain.Card{Title: c.Title, Owner: c.Holder, Points: c.Points})
 	}
+
 	for d := range archive {
 		plain.Put(b.Done, d.Title, d.Points)
 	}
+
 	for name, n := range notes {
 		b.Notes[name] = plain.Note{Text: n.Text, Color: n.Color}
 	}
+
 	return b, nil
 }
 
@@ -99,14 +106,17 @@ func (b build) readLabels(ctx context.Context, p variable.Place, key string, int
 				into[tag.Name] = true
 			}
 		}
+
 		return err
 	}
+
 	labels, err := Labels.At(p, key).All(ctx)
 	if err == nil {
 		for label := range labels {
 			into[label] = true
 		}
 	}
+
 	return err
 }
 
@@ -115,12 +125,14 @@ func (build) Load(ctx context.Context, p variable.Place, key string) (map[string
 	if err != nil {
 		return nil, err
 	}
+
 	load := map[string]int64{}
 	for e := range all {
 		if e.Key.Board == key {
 			plain.Put(load, e.Key.Owner, e.Value)
 		}
 	}
+
 	return load, nil
 }
 

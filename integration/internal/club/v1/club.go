@@ -71,7 +71,10 @@ type member struct {
 
 func set[T any](ctx context.Context, m *member, s *txn.State[T], to T) error {
 	return txn.Atomic(ctx, m, func(ctx context.Context) error {
-		return s.Update(ctx, func(v *T) error { *v = to; return nil })
+		return s.Update(ctx, func(v *T) error {
+			*v = to
+			return nil
+		})
 	})
 }
 
@@ -92,6 +95,7 @@ func (m *member) Write(ctx context.Context, feature, name string) error {
 	case "rung":
 		return errors.Join(txn.Atomic(ctx, m, m.rung.Delete), SetMemberRing(ctx, m, grains.In(Pause)))
 	}
+
 	return fmt.Errorf("there is no feature %q", feature)
 }
 
@@ -102,20 +106,25 @@ func (m *member) Show(ctx context.Context) (map[string]string, error) {
 			p, wrong := s.Read(ctx)
 			all[field], err = nameOf(p), errors.Join(err, wrong)
 		}
+
 		for field, s := range map[string]*txn.State[string]{"rung": &m.rung, "welcomed": &m.welcomed} {
 			text, wrong := s.Read(ctx)
 			all[field], err = text, errors.Join(err, wrong)
 		}
+
 		return err
 	})
+
 	tags, unread := Tags.At(m, m.Key()).All(ctx)
 	if unread == nil {
 		all["tags"] = strings.Join(slices.Sorted(tags), ",")
 	}
+
 	page, unlisted := dataflow.In(m, Listed, m.Key()).Page(ctx, "", 2)
 	for _, row := range page.Items {
 		all["index"] += fmt.Sprint(row.Since)
 	}
+
 	return all, errors.Join(err, unread, unlisted)
 }
 
@@ -174,7 +183,9 @@ func (c *cart) Write(ctx context.Context, feature, name string) error {
 		c.item.Value = named(name)
 		return c.item.Save(ctx)
 	}
-	c.login.Value, c.user = named(name), name
+
+	c.login.Value = named(name)
+	c.user = name
 	return c.login.Save(ctx)
 }
 

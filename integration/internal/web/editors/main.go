@@ -64,6 +64,7 @@ func (n *node) Read(ctx context.Context, _ wire.ID, use func(wire.Object)) error
 		use(kind.Variable().Lattice.New())
 		return nil
 	}
+
 	for len(tail.Novelties) == 0 {
 		select {
 		case tail.Novelties = <-n.news:
@@ -71,6 +72,7 @@ func (n *node) Read(ctx context.Context, _ wire.ID, use func(wire.Object)) error
 			return ctx.Err()
 		}
 	}
+
 	return nil
 }
 
@@ -82,10 +84,12 @@ func (n *node) name() crdt.Actor {
 }
 
 func main() {
-	first, count := flag.Uint64("seed", 1, "the seed of the first script"), flag.Uint64("scripts", 1, "how many scripts to run")
+	first := flag.Uint64("seed", 1, "the seed of the first script")
+	count := flag.Uint64("scripts", 1, "how many scripts to run")
 	flag.Parse()
 	nodes := []*node{{opening: 1}, {opening: 2}, {opening: 3}}
 	slices.SortFunc(nodes, func(a, b *node) int { return cmp.Compare(a.name(), b.name()) })
+
 	for seed := *first; seed < *first+*count; seed++ {
 		check(json.NewEncoder(os.Stdout).Encode(map[string]any{"seed": seed, "steps": run(nodes, rand.New(rand.NewPCG(seed, 0)))}))
 	}
@@ -94,10 +98,14 @@ func main() {
 func run(nodes []*node, r *rand.Rand) (steps []step) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	for _, n := range nodes {
-		n.made, n.heard, n.news = nil, [3]int{}, make(chan [][]byte)
+		n.made = nil
+		n.heard = [3]int{}
+		n.news = make(chan [][]byte)
 		n.editor = must(texts.At(wire.NewPlace(n), "k").Edit(ctx))
 	}
+
 	do := func(s step) {
 		n := nodes[s.Who]
 		switch s.Op {
@@ -113,21 +121,26 @@ func run(nodes []*node, r *rand.Rand) (steps []step) {
 		default:
 			s = edit(n.editor, s, r)
 		}
+
 		check(n.editor.Flush(ctx))
 		s.Text = n.editor.Value()
 		steps = append(steps, s)
 	}
+
 	ops := strings.Fields("step step step step merge merge undo undo undo redo pull pull pull pull")
 	for range 20 + r.IntN(100) {
 		who := r.IntN(3)
 		do(step{Who: who, Op: ops[r.IntN(len(ops))], From: (who + 1 + r.IntN(2)) % 3})
 	}
+
 	for i := range 6 {
 		do(step{Who: i / 2, Op: "pull", From: (i/2 + 1 + i%2) % 3})
 	}
+
 	for _, n := range nodes {
 		check(n.editor.Close())
 	}
+
 	return steps
 }
 
@@ -135,27 +148,33 @@ var longest = flag.Int("longest", 200, "the most code points of an insertion")
 
 // edit makes a random splice, and notes it in the step.
 func edit(e *variable.TextEditor, s step, r *rand.Rand) step {
-	value, letters := []rune(e.Value()), []rune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZé🍷😀\r\n")
+	value := []rune(e.Value())
+	letters := []rune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZé🍷😀\r\n")
 	at, remove := r.IntN(len(value)+1), 0
 	switch r.IntN(10) {
 	case 0:
-		at, remove = 0, len(value)
+		at = 0
+		remove = len(value)
 	case 1, 2, 3:
 		remove = r.IntN(len(value) - at + 1)
 	case 4:
 		at = len(value)
 	}
+
 	if remove == 0 || r.IntN(3) == 0 {
 		for range 1 + r.IntN(1+r.IntN(*longest)) {
 			s.Insert += string(letters[r.IntN(len(letters))])
 		}
 	}
-	s.At, s.Remove = len(utf16.Encode(value[:at])), len(utf16.Encode(value[at:at+remove]))
+
+	s.At = len(utf16.Encode(value[:at]))
+	s.Remove = len(utf16.Encode(value[at : at+remove]))
 	if s.Op == "merge" {
 		check(e.Continue(at, remove, s.Insert))
 	} else {
 		check(e.Splice(at, remove, s.Insert))
 	}
+
 	return s
 }
 

@@ -39,28 +39,34 @@ func main() {
 	flag.StringVar(&config.Listen, "listen", "", "the address of the silo, if it is not alone")
 	flag.StringVar(&config.Join, "join", "", "the addresses of other silos")
 	flag.Parse()
+
 	if *isTrips {
 		config.Grains, config.Rules = trips.Grains(), trips.Rules()
 	}
+
 	if *files != "" {
 		config.Files = silo.FilesIn(*files)
 		config.Grains = slices.Concat(config.Grains, filestorage.Grains())
 		config.Rules = append(config.Rules, rules.Read(filestorage.Photos, unlessBanned), rules.Write(filestorage.Photos, unlessBanned))
 	}
+
 	if *stdin {
 		go func() {
 			_, _ = io.Copy(io.Discard, os.Stdin) // An error is an end too.
 			os.Exit(0)
 		}()
 	}
+
 	s, err := silo.Start(context.Background(), config)
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	listener, err := net.Listen("tcp", *addr)
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Printf("http://%s\n%s\n", listener.Addr(), s.Addr())
 	log.Fatal(http.Serve(listener, site.Handler(s, *static)))
 }

@@ -24,10 +24,12 @@ func team(json string) string {
 func TestAStructOfLattices(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
 		for _, key := range []string{"plain", "keyed"} {
-			path, u := "/variables/teams/"+key, w.at(0)
+			path := "/variables/teams/" + key
+			u := w.at(0)
 			watch := w.at(1).listen("GET " + path)
 			watch.gets(team(`{"value": {"name": null, "motto": [], "cards": [], "pins": [], "tags": [], "prices": [],
 				"score": {"likes": 0, "visits": 0, "seats": 0, "lit": false, "armed": false}, "piles": [], "roles": [], "rights": []}}`))
+
 			u.does("POST " + path + " " + team(`{
 				"name": {"set": "z"}, "motto": {"set": "z"}, "cards": {"add": [A, B, B]}, "pins": {"add": [A, B]}, "tags": {"add": ["t"]},
 				"prices": {"put": [{"key": "a", "value": 1}, {"key": "b", "value": 2}]},
@@ -35,6 +37,7 @@ func TestAStructOfLattices(t *testing.T) {
 				"piles": {"update": [{"key": "x", "value": {"add": [A, B, B]}}, {"key": "y", "value": {"add": [A]}}]},
 				"roles": {"update": [{"key": "x", "value": {"set": "old"}}, {"key": "y", "value": {"set": "old"}}]},
 				"rights": {"update": [{"key": "x", "value": {"update": [{"key": "r", "value": {"set": true}}]}}]}}`) + ` => 204`)
+
 			watch.next()
 			u.does("POST " + path + ` {"score": {"seats": {"take": 2}}} => 204`)
 			watch.next()
@@ -45,16 +48,20 @@ func TestAStructOfLattices(t *testing.T) {
 				"score": {"likes": {"increment": 1}, "visits": {"increment": 9007199254740993}, "lit": {"set": false}, "armed": {"set": true}},
 				"piles": {"delete": ["y"], "update": [{"key": "x", "value": {"remove": [B]}}, {"key": "y", "value": {"add": [B]}}]},
 				"roles": {"delete": ["y"], "update": [{"key": "x", "value": {"set": "new"}}]},
-				"rights": {"update": [{"key": "x", "value": {"update": [{"key": "r", "value": {"set": false}}, {"key": "w", "value": {"set": true}}]}}]}}`) + ` => 204`
+				"rights": {"update": [{"key": "x", "value": {"update": [{"key": "r", "value": {"set": false}}, {"key": "w", "value": {"set": true}}]}}]}}`) +
+				` => 204`
+
 			if key == "keyed" {
 				u = u.key("k")
 				w.at(2).key("k").does(second)
 			}
+
 			u.does(second)
 			want := team(`{"name": "n", "motto": ["m"], "cards": [B], "pins": [A], "tags": ["t"], "prices": [{"key": "b", "value": 3}],
 				"score": {"likes": -2, "visits": "9007199254740993", "seats": 3, "lit": false, "armed": true},
 				"piles": [{"key": "x", "value": [A]}, {"key": "y", "value": [B]}], "roles": [{"key": "x", "value": ["new"]}],
 				"rights": [{"key": "x", "value": [{"key": "w", "value": true}]}]}`)
+
 			watch.gets(`{"value":` + want + `}`)
 
 			w.at(0).does(strings.ReplaceAll(`
@@ -69,11 +76,13 @@ func TestAStructOfLattices(t *testing.T) {
 				POST @ {"piles": {"update": [{"key": "x", "value": {"add": [{"open": 1}]}}]}} => 400 BadRequest not-run piles.update[0].value.add[0].open
 				POST @ {"piles": {"update": [{"key": "x", "value": {}}, {"key": "x", "value": {}}]}} => 400 BadRequest not-run piles.update[1].key
 				GET @ => 200 `+want, "@", path))
+
 			time.Sleep(time.Second)
 			state, err := web.Teams.At(w, key).Value(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, []web.Card{{Owner: "o", Title: "b", Open: true}}, slices.Collect(state.Cards.All()))
 		}
+
 		refused := w.at(0).does(`GET /variables/launched => 200 false
 			POST /variables/launched {"set": true} => 501 Unsupported not-run`)
 		require.Regexp(t, "GFlag.*method of a grain", refused.problem.Detail)
@@ -93,6 +102,7 @@ func TestAnORMap(t *testing.T) {
 				})
 			}
 		}
+
 		all.Wait()
 		time.Sleep(time.Second)
 		w.at(1).key("early").does(nothing)
@@ -109,7 +119,8 @@ func TestAPartWhoseElementsHideAFieldIsNotWritten(t *testing.T) {
 	schema := web.GrainSchema()
 	schema.Types["Card"].Fields[1].JSON = "-"
 	simulate(t, graintest.Config{Grains: wire.WithSchema(schema, web.Grains())}, func(t *testing.T, w *world) {
-		w.at(0).does(`POST /variables/teams/k {"piles": {"update": [{"key": "x", "value": {"remove": [{}]}}]}} => 400 BadRequest not-run piles.update[0].value.remove[0]`)
+		w.at(0).does(
+			`POST /variables/teams/k {"piles": {"update": [{"key": "x", "value": {"remove": [{}]}}]}} => 400 BadRequest not-run piles.update[0].value.remove[0]`)
 	})
 }
 
@@ -117,7 +128,8 @@ func TestPartsInTwoBuilds(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3, Grains: before.Grains()}, func(t *testing.T, w *world) {
 		w.Upgrade(1, after.Grains())
 		older, newer := w.at(0), w.at(1)
-		tasks := strings.NewReplacer("@1", `{"title":"a","due":1}`, "@2", `{"title":"a","due":2}`, "@", `{"title":"a","note":"","size":0,"at":{"city":""}}`).Replace
+		tasks := strings.NewReplacer("@1", `{"title":"a","due":1}`, "@2", `{"title":"a","due":2}`,
+			"@", `{"title":"a","note":"","size":0,"at":{"city":""}}`).Replace
 		newer.does(tasks(`POST /variables/cards/k {"tasks": {"add": [@1, @2]}, "visits": {"increment": 1}} => 204
 			POST /variables/ormap {"update": [{"key": @1, "value": {"add": [@1, @2]}}, {"key": @2, "value": {"add": [@2]}}]} => 204
 			POST /variables/ormap {"delete": [{"title": "a"}]} => 400 BadRequest not-run delete[0].due`))
@@ -126,6 +138,7 @@ func TestPartsInTwoBuilds(t *testing.T) {
 			GET /variables/ormap => 200 [{"key":@,"value":[@]}]
 			POST /variables/cards/k {"tasks": {"remove": [@]}} => 204
 			POST /variables/ormap {"update": [{"key": @, "value": {"remove": [@]}}]} => 204`))
+
 		time.Sleep(time.Second)
 		newer.does(`GET /variables/cards/k => 200 {"tasks":[],"visits":1,"tags":[]}
 			GET /variables/ormap => 200 []`)

@@ -29,7 +29,8 @@ func labelCodec(keeps bool) wire.Codec[label] {
 		Decode: func(b []byte) (l label, err error) {
 			var f wire.Field
 			for at := 0; at < len(b) && err == nil; {
-				switch at, err = f.Read(b, at); {
+				at, err = f.Read(b, at)
+				switch {
 				case err != nil:
 				case f.Number == 1:
 					var text []byte
@@ -39,6 +40,7 @@ func labelCodec(keeps bool) wire.Codec[label] {
 					l.later += string(b[f.Offset:at])
 				}
 			}
+
 			return l, err
 		},
 	}
@@ -54,6 +56,7 @@ func TestARemovalMeansTheElementsOfALaterBuildToo(t *testing.T) {
 			"label":      {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Text", Type: "string"}}},
 		},
 	}
+
 	for name, keeps := range map[string]bool{"plain": false, "with Unknown": true} {
 		t.Run(name, func(t *testing.T) {
 			kinds := wire.WithSchema(schema, []wire.Kind{variable.SetKind(labels, labelCodec(keeps))})
@@ -72,16 +75,22 @@ func TestARemovalMeansTheElementsOfALaterBuildToo(t *testing.T) {
 func TestElementsOfAViewThatLookAlikeGoWithTheLast(t *testing.T) {
 	schema := web.GrainSchema()
 	schema.Types["Card"].Fields[1].JSON = "-" // the title
+
 	simulate(t, graintest.Config{Silos: 1, Grains: wire.WithSchema(schema, web.Grains())}, func(t *testing.T, w *world) {
-		ctx, cards, u := t.Context(), web.Cards.On(w), w.at(0)
-		first, second := web.Card{Owner: "ada", Title: "1", Open: true}, web.Card{Owner: "ada", Title: "2", Open: true}
+		ctx := t.Context()
+		cards := web.Cards.On(w)
+		u := w.at(0)
+		first := web.Card{Owner: "ada", Title: "1", Open: true}
+		second := web.Card{Owner: "ada", Title: "2", Open: true}
 		require.NoError(t, cards.Add(ctx, first, second))
+
 		time.Sleep(time.Second)
 		u.does(`GET /views/open => 200 [{"owner":"ada","open":true}]`)
 		open := u.listen(`GET /views/open`)
 		open.gets(`{"value":[{"owner":"ada","open":true}]}`)
 		require.NoError(t, cards.Remove(ctx, first))
 		require.NoError(t, cards.Add(ctx, web.Card{Owner: "bob", Open: true}))
+
 		open.gets(`{"added":[{"owner":"bob","open":true}],"removed":[]}`)
 		require.NoError(t, cards.Remove(ctx, second))
 		open.gets(`{"added":[],"removed":[{"owner":"ada","open":true}]}`)
@@ -89,8 +98,10 @@ func TestElementsOfAViewThatLookAlikeGoWithTheLast(t *testing.T) {
 }
 
 func TestValuesKeysAndViewsWithFieldsOfALaterBuild(t *testing.T) {
-	set, byLabel := variable.Set[label]("set"), variable.Map[label, label]("map")
-	last, many := variable.Register[label]("last"), variable.MVRegister[label]("many")
+	set := variable.Set[label]("set")
+	byLabel := variable.Map[label, label]("map")
+	last := variable.Register[label]("last")
+	many := variable.MVRegister[label]("many")
 	all := flow.Filter("all", flow.From(set), func(label) bool { return true })
 	of := func(name string) []wire.PartSchema {
 		return []wire.PartSchema{{Is: wire.IsValue, Types: []string{name}}}
@@ -106,26 +117,32 @@ func TestValuesKeysAndViewsWithFieldsOfALaterBuild(t *testing.T) {
 			"label": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Text", Type: "string"}}},
 		},
 	}
+
 	for _, name := range []string{"set", "map", "last", "many"} {
 		schema.Kinds = append(schema.Kinds, wire.KindSchema{Name: name, Is: wire.IsVariable, Parts: of(name)})
 	}
+
 	codec := labelCodec(true)
 	kinds := wire.WithSchema(schema, []wire.Kind{
 		variable.SetKind(set, codec), variable.MapKind(byLabel, codec, codec), variable.RegisterKind(last, codec),
 		variable.MVRegisterKind(many, codec), wire.NewNode(all, codec, 1),
 	})
+
 	simulate(t, graintest.Config{Silos: 1, Grains: kinds}, func(t *testing.T, w *world) {
-		ctx, u := t.Context(), w.at(0)
+		ctx := t.Context()
+		u := w.at(0)
 		in := func(colour, text string) label {
 			return label{text: text, later: string(wire.AppendString(nil, 2, colour))}
 		}
 		require.NoError(t, last.On(w).Set(ctx, in("red", "old")))
 		require.NoError(t, many.On(w).Set(ctx, in("red", "old")))
 		require.NoError(t, set.On(w).Add(ctx, in("red", "a"), in("blue", "a")))
+
 		for _, colour := range []string{"blue", "red"} {
 			require.NoError(t, byLabel.On(w).Set(ctx, in(colour, "k"), in(colour, colour)))
 			time.Sleep(time.Second)
 		}
+
 		entries := u.listen(`GET /variables/map`)
 		entries.gets(`{"value":[{"key":{"text":"k"},"value":{"text":"red"}}]}`)
 		u.does(`POST /variables/last {"set": {"text": "new"}} => 204
@@ -134,6 +151,7 @@ func TestValuesKeysAndViewsWithFieldsOfALaterBuild(t *testing.T) {
 		entries.gets(`{"added":[{"key":{"text":"k"},"value":{"text":"new"}}],"removed":[{"key":{"text":"k"},"value":{"text":"red"}}]}`)
 		value, _, err := last.On(w).Value(ctx)
 		require.NoError(t, err)
+
 		entry, _, err := byLabel.On(w).Get(ctx, label{text: "k"})
 		require.NoError(t, err)
 		values, err := many.On(w).Values(ctx)
@@ -164,16 +182,20 @@ func TestARemovalThatLacksAFieldDoesNotMissSilently(t *testing.T) {
 func TestTheNextOfAPageHidesWhatItsItemsHide(t *testing.T) {
 	schema := web.GrainSchema()
 	schema.Types["Card"].Fields[1].JSON = "-" // the title, by which they are ordered
+
 	simulate(t, graintest.Config{Silos: 3, Grains: wire.WithSchema(schema, web.Grains())}, func(t *testing.T, w *world) {
 		const get = `GET /views/by-owner/page?group=ada&size=1`
-		require.NoError(t, web.Cards.On(w).Add(t.Context(), web.Card{Owner: "ada", Title: "secret 1", Open: true}, web.Card{Owner: "ada", Title: "secret 2", Open: true}))
+		require.NoError(t, web.Cards.On(w).Add(t.Context(), web.Card{Owner: "ada", Title: "secret 1", Open: true},
+			web.Card{Owner: "ada", Title: "secret 2", Open: true}))
 		time.Sleep(time.Second)
 		var page struct{ Next string }
 		first := w.at(0).ask(get).short
 		require.NoError(t, json.Unmarshal([]byte(strings.TrimPrefix(first, "200")), &page), first)
+
 		next, err := base64.RawURLEncoding.DecodeString(page.Next[1:])
 		require.NoError(t, err)
 		require.NotContains(t, string(next), "secret")
+
 		w.at(1).does(get + `&after=` + page.Next + ` => 200 {"items":[{"owner":"ada","open":true}],"total":2,"next":""}
 			` + get + `&after=` + page.Next[:41] + ` => 400 BadRequest not-run after
 			` + get + ` => ` + first)

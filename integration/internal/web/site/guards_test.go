@@ -39,6 +39,7 @@ func TestEachRouteAsksTheHooks(t *testing.T) {
 		} else if closed.Load() {
 			return errors.New(closedNow)
 		}
+
 		return nil
 	}), func(t *testing.T, w *world) {
 		u := w.at(0)
@@ -48,22 +49,30 @@ func TestEachRouteAsksTheHooks(t *testing.T) {
 			`/variables/teams/k {"name": {"set": "n"}}`, `/streams/sales/k {}`, `/grains/web.Account/a/Deposit [1]`,
 			`/sagas/checkout/1 {"account": "a", "item": "tea"}`, `/sagas/checkout/1/cancel`,
 		}
+
 		for _, write := range writes {
 			closed.Store(true)
 			assert.Equal(t, closedNow, u.does(`POST `+write+` => 403 Denied not-run`).problem.Reason, write)
 			assert.Equal(t, closedNow, u.key(write).does(`POST `+write+` => 403 Denied not-run`).problem.Reason, write)
+
 			closed.Store(false)
 			first := u.key(write).ask(`POST ` + write).short
 			require.Regexp(t, "^20", first, write)
+
 			closed.Store(true) // A repetition is not asked about, not even if it reads first.
 			u.key(write).does(`POST ` + write + ` => ` + first)
 		}
-		for _, read := range []string{"variables/items", "variables/baskets", "views/open", "streams/sales/k", "sagas/checkout/1", "sagas/checkout/1/data", "sagas/checkout/1/result"} {
+
+		for _, read := range []string{
+			"variables/items", "variables/baskets", "views/open", "streams/sales/k", "sagas/checkout/1", "sagas/checkout/1/data", "sagas/checkout/1/result",
+		} {
 			assert.Equal(t, closedNow, u.does(`GET /`+read+` => 403 Denied not-run`).problem.Reason, read)
 		}
+
 		for _, request := range []string{`POST /grains/web.Room/r/Poke`, `GET /variables/tags`, `GET /views/open`} {
 			require.Regexp(t, "^(500|403) ", u.as("odd").ask(request).short, "a hook that panics allows nothing")
 		}
+
 		_, err := web.GetRoom(w, "r: s").Who(t.Context())
 		require.ErrorIs(t, err, grains.ErrDenied)
 		assert.Equal(t, closedNow, grains.DenialReason(err))
@@ -95,6 +104,7 @@ func TestARevocationOvertakesALogin(t *testing.T) {
 			api.ServeHTTP(answer, httptest.NewRequest("GET", "/variables/tags"+query, nil))
 			return answer.Code
 		}
+
 		api = w.Silo(0).API(func(r *http.Request) (string, error) {
 			if r.URL.Query().Has("slow") {
 				require.NoError(t, w.Silo(0).Revoke(t.Context(), "alice"))
@@ -102,6 +112,7 @@ func TestARevocationOvertakesALogin(t *testing.T) {
 			}
 			return "alice", nil
 		}, silo.APIConfig{Serve: []string{"*"}, Query: []string{"slow"}})
+
 		require.Equal(t, http.StatusServiceUnavailable, status("?slow"))
 	})
 }
@@ -109,7 +120,8 @@ func TestARevocationOvertakesALogin(t *testing.T) {
 func TestLimits(t *testing.T) {
 	quotas := map[string]silo.Quota{"small": {Memory: 64 << 10}, "alice": {Readers: 2000}}
 	simulate(t, graintest.Config{QuotaOf: func(p string) silo.Quota { return quotas[p] }}, func(t *testing.T, w *world) {
-		u, long := w.serve(0, silo.APIConfig{Serve: []string{"*"}, MaxSockets: 1}), strings.Repeat("x", 70<<10)
+		u := w.serve(0, silo.APIConfig{Serve: []string{"*"}, MaxSockets: 1})
+		long := strings.Repeat("x", 70<<10)
 		u.does(`GET /views/by-owner?group=` + long[:4<<10] + ` => 413 TooLarge not-run`)
 		u.key("long").does(`POST /grains/web.Room/r/Fail ["` + long + `"] => 422 Failed run
 			POST /grains/web.Room/r/Fail ["` + long + `"] => 422 Failed run`)
@@ -123,7 +135,8 @@ func TestLimits(t *testing.T) {
 		u.as("small").does(`POST /variables/tags {` + strings.Repeat(" ", len(long)) + `} => 429 OverQuota not-run
 			POST /grains/web.Room/` + strings.Repeat("%01", 12<<10) + `/Who => 429 OverQuota run`)
 
-		chunked, answer := httptest.NewRequest("POST", "/variables/tags", strings.NewReader(fmt.Sprintf("%101s", "{}"))), httptest.NewRecorder()
+		chunked := httptest.NewRequest("POST", "/variables/tags", strings.NewReader(fmt.Sprintf("%101s", "{}")))
+		answer := httptest.NewRecorder()
 		chunked.ContentLength = -1
 		w.Silo(0).API(Who, silo.APIConfig{Serve: []string{"*"}, MaxBody: 100}).ServeHTTP(answer, chunked)
 		require.Equal(t, http.StatusRequestEntityTooLarge, answer.Code)
@@ -158,6 +171,7 @@ func TestAShortWriteCannotCauseMuchWork(t *testing.T) {
 		wide.Fields = append(wide.Fields, wire.FieldSchema{Number: 5 + n, Name: fmt.Sprint("F", n), Type: "bool"})
 		choices = append(choices, fmt.Sprintf(`{"f%d":true}`, n))
 	}
+
 	schema.Types["Card"], schema.Types["zeros"] = wide, wire.TypeSchema{Class: "array", Len: 40, Of: []string{"string"}}
 	simulate(t, graintest.Config{Grains: wire.WithSchema(schema, web.Grains())}, func(t *testing.T, w *world) {
 		w.serve(0, silo.APIConfig{Serve: []string{"cards"}, MaxBody: 1000}).does(`

@@ -75,15 +75,24 @@ func TestARefusedRepetitionStaysUnknown(t *testing.T) {
 		w.at(1).key("k").does(deposit + ` => 200 5`)
 		require.NoError(t, w.Stop(t.Context(), 0))
 		require.True(t, stopped.key("k").does(deposit+` => 503 Unavailable unknown`).problem.Retry)
+
 		w.at(1).key("k").does(deposit + ` => 200 5`)
 		stopped.does(deposit + ` => 503 Unavailable not-run`)
+
 		// Release 2c29b50 of the TypeScript client tracks the attempts under a key that it has generated.
 		const generated = "3735928559-48879-2882400001-305419896"
-		node, browser := stopped.with("Sec-Fetch-Mode", "cors"), stopped.with("Origin", "http://silo.test")
+		node := stopped.with("Sec-Fetch-Mode", "cors")
+		browser := stopped.with("Origin", "http://silo.test")
 		node.key(generated).does(deposit + ` => 503 Unavailable not-run`)
 		browser.key(generated).does(deposit + ` => 503 Unavailable not-run`)
 		stopped.key(generated).does(deposit + ` => 503 Unavailable unknown`)
-		for _, own := range []string{"2027-01-02-17", "20270102-153000-1234567-000042", "20270102-153000-9234567890-42", "3735928559.48879.2882400001.305419896"} {
+
+		for _, own := range []string{
+			"2027-01-02-17",
+			"20270102-153000-1234567-000042",
+			"20270102-153000-9234567890-42",
+			"3735928559.48879.2882400001.305419896",
+		} {
 			browser.key(own).does(deposit + ` => 503 Unavailable unknown`)
 		}
 	})
@@ -94,6 +103,7 @@ func TestARepetitionWaitsForAPlainMethod(t *testing.T) {
 		impatient := w.at(0).key("k")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		impatient.ctx = ctx
 		require.Contains(t, impatient.ask(`POST /grains/web.Room/r/Knock [3000]`).short, "deadline")
 		var all sync.WaitGroup
@@ -105,6 +115,7 @@ func TestARepetitionWaitsForAPlainMethod(t *testing.T) {
 				u.key("mail").does(`POST /grains/web.Room/r/Mail => 202`)
 			})
 		}
+
 		all.Wait()
 		time.Sleep(time.Second)
 		w.at(0).does(`POST /grains/web.Room/r/Knock [0] => 200 4`)
@@ -136,11 +147,14 @@ func TestASiloDiesBetweenCommitAndAnswer(t *testing.T) {
 				}
 			})
 		}
+
 		time.Sleep(time.Second)
 		w.Kill(0)
+
 		for i := range 12 {
 			other.key(fmt.Sprint(i)).does(deposit(i) + ` => 200 5`)
 		}
+
 		all.Wait()
 		require.NotZero(t, unknown.Load())
 	})
@@ -159,19 +173,25 @@ func buyWhileKilled(t *testing.T, w *world) {
 		users[i].Store(w.at(i))
 		w.Delay(i, (i+1)%3, 20*time.Millisecond) // So the kills find requests at each stage.
 	}
+
 	var done, repeated atomic.Int64
 	insist := func(key, request, want string) {
 		var a answer
 		for range 100 {
-			if a = users[rand.N(3)].Load().(user).key(key).ask(request); !strings.HasPrefix(a.short, "50") {
+			a = users[rand.N(3)].Load().(user).key(key).ask(request)
+			if !strings.HasPrefix(a.short, "50") {
 				break
 			}
-			if time.Sleep(200 * time.Millisecond); a.problem.Fate == "unknown" {
+
+			time.Sleep(200 * time.Millisecond)
+			if a.problem.Fate == "unknown" {
 				repeated.Add(1)
 			}
 		}
+
 		assert.Equal(t, want, a.short, "%s: %s", request, a.problem.Detail)
 	}
+
 	var all sync.WaitGroup
 	for b := range buyers {
 		all.Go(func() {
@@ -182,14 +202,17 @@ func buyWhileKilled(t *testing.T, w *world) {
 			}
 		})
 	}
+
 	for i := range users {
 		for done.Load() < int64((i+1)*buyers*each/5) {
 			time.Sleep(7 * time.Millisecond)
 		}
+
 		w.Kill(i)
 		w.Restart(i)
 		users[i].Store(w.at(i))
 	}
+
 	all.Wait()
 	time.Sleep(5 * time.Second)
 	w.at(0).does(fmt.Sprint(`GET /variables/likes/k => 200 `, buyers*each))
@@ -203,6 +226,7 @@ func TestASiloSweepsKeysWithoutARequest(t *testing.T) {
 		w.at(1)
 		time.Sleep(6 * time.Second)
 		require.Contains(t, w.metrics(1), "martinelli_api_idempotency_bytes")
+
 		w.Advance(11 * time.Minute)
 		time.Sleep(6 * time.Second) // A sweep waits for the end of the time that Advance skips.
 		require.NotContains(t, w.metrics(1), "martinelli_api_idempotency_bytes")
@@ -214,6 +238,7 @@ func TestARepeatedRemovalGetsItsAnswerInAnyState(t *testing.T) {
 		const reopen = `POST /variables/cards {"remove": [{"title": "a"}], "add": [{"title": "a", "open": true}]}`
 		w.at(0).key("first").does(reopen + ` => 204`)
 		require.Equal(t, "true", w.at(1).key("first").does(reopen+` => 204`).header.Get("Idempotent-Replayed"))
+
 		w.at(2).key("second").does(reopen + ` => 400 BadRequest not-run remove[0].open
 			POST /variables/cards {"remove": [{"title": "a", "open": true}]} => 204
 			GET /variables/cards => 200 []`)

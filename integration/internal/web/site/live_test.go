@@ -20,12 +20,14 @@ func TestWatchesAndEventsResumeAtAnotherSilo(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
 		here, there := w.at(0), w.at(1)
 		there.does(`POST /streams/sales/k {"item": "before"} => 204`)
-		items, sales := here.listen(`GET /variables/items/k`), here.listen(`GET /streams/sales/k`)
+		items := here.listen(`GET /variables/items/k`)
+		sales := here.listen(`GET /streams/sales/k`)
 		items.gets(`{"value":[]}`)
 		sales.gets(`{"at":"1"}`)
 		there.does(`POST /variables/items/k {"add": ["a"]} => 204`)
 		items.gets(`{"added":["a"],"removed":[]}`)
 		require.NoError(t, w.Stop(t.Context(), 0))
+
 		items.gets("Unavailable", "closed")
 		sales.gets("Unavailable", "closed")
 		here.does(`GET /variables/items/k => 503 Unavailable not-run`)
@@ -36,7 +38,8 @@ func TestWatchesAndEventsResumeAtAnotherSilo(t *testing.T) {
 		resumed.gets(`{"added":["b"],"removed":["a"]}`)
 		there.with("Last-Event-ID", items.id).listen(`GET /variables/items/k`).gets(`{"value":["b"]}`)
 		require.NoError(t, web.Sales.At(w, "k").Publish(t.Context(), web.Sale{Item: "missed", Count: 2}))
-		require.Contains(t, there.with("Last-Event-ID", sales.id).listen(`GET /streams/sales/k?after=start`).next(), `{"value":{"item":"missed","count":2},"at":"2"`)
+		require.Contains(t, there.with("Last-Event-ID", sales.id).listen(`GET /streams/sales/k?after=start`).next(),
+			`{"value":{"item":"missed","count":2},"at":"2"`)
 	})
 }
 
@@ -45,13 +48,16 @@ func TestSubscriptionsOutliveOtherSilos(t *testing.T) {
 		u := w.at(0)
 		var items, sales []*events
 		for k := range 8 { // Some have their replica or their grain on the silo that dies.
-			items, sales = append(items, u.listen(fmt.Sprint(`GET /variables/items/`, k))), append(sales, u.listen(fmt.Sprint(`GET /streams/sales/`, k)))
+			items = append(items, u.listen(fmt.Sprint(`GET /variables/items/`, k)))
+			sales = append(sales, u.listen(fmt.Sprint(`GET /streams/sales/`, k)))
 			items[k].next()
 			sales[k].next()
 		}
+
 		time.Sleep(time.Second)
 		w.Kill(1)
 		w.Settle()
+
 		for k := range 8 {
 			u.does(fmt.Sprintf(`POST /variables/items/%d {"add": ["a"]} => 204
 				POST /streams/sales/%[1]d {"item": "a"} => 204`, k))
@@ -83,11 +89,14 @@ func TestIteratorsResume(t *testing.T) {
 func TestASlowWatcherHoldsNobodyUp(t *testing.T) {
 	simulate(t, one, func(t *testing.T, w *world) {
 		u := w.at(0)
-		slow, deaf := u.listen(`GET /variables/likes/k`), u.listen(`GET /variables/likes/k`)
+		slow := u.listen(`GET /variables/likes/k`)
+		deaf := u.listen(`GET /variables/likes/k`)
+
 		for range 50 {
 			u.does(`POST /variables/likes/k {"increment": 1} => 204`)
 			time.Sleep(time.Millisecond)
 		}
+
 		slow.gets(`{"value":0}`, `{"value":1}`, `{"value":50}`)
 		slow.Close()
 		time.Sleep(31 * time.Second)
@@ -103,6 +112,7 @@ func TestASocketThatDoesNotReadIsClosed(t *testing.T) {
 		conn, _, err := websocket.Dial(u.ctx, "ws://silo.test/api/socket", &websocket.DialOptions{HTTPClient: u.client})
 		require.NoError(t, err)
 		defer conn.CloseNow()
+
 		deaf := &socket{t: t, conn: conn}
 		deaf.send(`{"op":"hello","version":1,"token":"ada"}`)
 		_, _, err = conn.Read(u.ctx)
@@ -110,6 +120,7 @@ func TestASocketThatDoesNotReadIsClosed(t *testing.T) {
 		deaf.send(`{"id":1,"op":"watch","name":"likes","key":"k"}`)
 		time.Sleep(29 * time.Second)
 		require.Contains(t, w.metrics(0), "martinelli_api_sockets 1")
+
 		time.Sleep(2 * time.Second)
 		require.Contains(t, w.metrics(0), "martinelli_api_slow_readers_total 1")
 		require.Contains(t, w.metrics(0), "martinelli_api_sockets 0")
@@ -118,15 +129,20 @@ func TestASocketThatDoesNotReadIsClosed(t *testing.T) {
 
 func TestRightsAreTakenAway(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
-		ctx, u := t.Context(), w.at(0)
-		notes, cards, tags := u.listen(`GET /variables/notes/alice`), u.listen(`GET /views/by-owner?group=alice`), u.listen(`GET /variables/tags`)
-		s, bobs := u.socket("alice"), u.as("bob").listen(`GET /variables/tags`)
+		ctx := t.Context()
+		u := w.at(0)
+		notes := u.listen(`GET /variables/notes/alice`)
+		cards := u.listen(`GET /views/by-owner?group=alice`)
+		tags := u.listen(`GET /variables/tags`)
+		s := u.socket("alice")
+		bobs := u.as("bob").listen(`GET /variables/tags`)
 		time.Sleep(time.Second)
 		require.NoError(t, web.Banned.On(w).Add(ctx, "alice"))
 		require.NoError(t, w.Silo(1).Recheck(ctx, web.Notes.At(w, "alice").ID()))
 		require.NoError(t, w.Silo(1).Recheck(ctx, web.Cards.On(w).ID()))
 		require.NoError(t, web.Notes.At(w.Silo(1), "alice").Add(ctx, "secret"))
 		require.NoError(t, web.Cards.On(w).Add(ctx, web.Card{Owner: "alice", Open: true}))
+
 		notes.gets(`{"value":[]}`, "Denied")
 		cards.gets(`{"value":[]}`, "Denied")
 
@@ -141,11 +157,13 @@ func TestRightsAreTakenAway(t *testing.T) {
 func TestLoginsAreCheckedAgain(t *testing.T) {
 	simulate(t, one, func(t *testing.T, w *world) {
 		u := w.serve(0, silo.APIConfig{Serve: []string{"*"}, Every: time.Second})
-		tags, cards := u.listen(`GET /variables/tags`), u.as("eve").listen(`GET /views/by-owner?group=eve`)
+		tags := u.listen(`GET /variables/tags`)
+		cards := u.as("eve").listen(`GET /views/by-owner?group=eve`)
 		w.signedOut.Store("alice")
 		require.NoError(t, web.Banned.On(w).Add(t.Context(), "eve"))
 		tags.gets(`{"value":[]}`, "Unauthenticated")
 		cards.gets(`{"value":[]}`, "Denied")
+
 		u.socket("bob").does(`{"op":"token"}
 			> {"op":"token","token":"bob"}
 			{"op":"token"}
@@ -193,6 +211,7 @@ func TestSocket(t *testing.T) {
 			{"id":10,"update":{"ref":"10"}}
 			> {"id":11,"op":"call","name":"web.Room","key":"r","method":"Join","body":["10"]}
 			{"id":11,"result":null}`)
+
 		s.send("%4096s", `{"op":"ping"}`) // The silo reads so much at first.
 		s.does(`{"op":"pong"}`)
 		u.socket("eve").does(`> {"id":1,"op":"call","name":"web.Room","key":"r","method":"Join","body":["10"]}
@@ -210,24 +229,29 @@ func TestSocket(t *testing.T) {
 func TestAnUpdateHasExactlyTheWritesThatAreAcknowledged(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3, Lag: 20 * time.Millisecond}, func(t *testing.T, w *world) {
 		const writes = 20
-		s, other := w.at(0).socket("alice"), w.at(1)
+		s := w.at(0).socket("alice")
+		other := w.at(1)
 		s.send(`{"id":100,"op":"watch","name":"likes","key":"k"}`)
 		var all sync.WaitGroup
 		defer all.Wait()
+
 		for id := 1; id <= writes; id++ {
 			all.Go(func() { other.does(`POST /variables/likes/k {"increment": 1} => 204`) })
 			s.send(`{"id":%d,"op":"write","name":"likes","key":"k","body":{"increment":1000},"once":%q}`, id, strings.Repeat("k", id%2*id))
 			time.Sleep(5 * time.Millisecond)
 		}
+
 		for acknowledged, value := 0, 0; value < 1001*writes; {
 			var m struct {
 				Update *struct{ Value int }
 				Ack    int
 			}
+
 			message := s.next()
 			require.NoError(t, json.Unmarshal([]byte(message), &m), message)
 			if m.Update != nil {
-				acknowledged, value = max(acknowledged, m.Ack), m.Update.Value
+				acknowledged = max(acknowledged, m.Ack)
+				value = m.Update.Value
 				require.Equal(t, acknowledged, value/1000)
 			}
 		}
@@ -253,6 +277,7 @@ func TestASiloThatIsCutOffSendsItsSocketsAwayOnce(t *testing.T) {
 		s := u.socket("alice")
 		w.Partition(0)
 		defer w.Heal()
+
 		s.does(`0 Unavailable not-run`)
 		u.socket("alice").does(`nothing`)
 	})
@@ -262,16 +287,20 @@ func TestABurstOfIncrementsWaitsForNoTimer(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
 		const writes = 20
 		for i := range 6 { // Some of these have their replica at a follower of the ledger.
-			s, began := w.at(i%3).socket("alice"), time.Now()
+			s := w.at(i % 3).socket("alice")
+			began := time.Now()
 			s.send(`{"id":1000,"op":"watch","name":"likes","key":"%d"}`, i)
+
 			for id := 1; id <= writes; id++ {
 				s.send(`{"id":%d,"op":"write","name":"likes","key":"%d","body":{"increment":1},"once":"%[2]d.%[1]d"}`, id, i)
 			}
+
 			s.does(`{"id":1000,"update":{"value":0}}`)
 			for id := 1; id <= writes; id++ {
 				s.does(fmt.Sprintf(`{"id":1000,"update":{"value":%d},"ack":%[1]d}
 					{"id":%[1]d,"result":null}`, id))
 			}
+
 			require.Less(t, time.Since(began), writes*10*time.Millisecond)
 		}
 	})
@@ -282,6 +311,7 @@ func TestAWriteThatIsStoppedBeforeItsTurnIsNotMade(t *testing.T) {
 		for i := range 3 {
 			w.Delay(i, (i+1)%3, 20*time.Millisecond)
 		}
+
 		w.at(0).socket("alice").does(`
 			> {"id":1,"op":"write","name":"likes","key":"k","body":{"increment":1},"once":"a"}
 			> {"id":2,"op":"write","name":"likes","key":"k","body":{"increment":10},"once":"b"}

@@ -25,9 +25,11 @@ func labelBuild(codec wire.Codec[label], versions ...string) []grains.Kind {
 		Package: "labels", Types: map[string]wire.TypeSchema{},
 		Kinds: []wire.KindSchema{{Name: "news", Is: wire.IsStream, Key: "string"}, {Name: "saga:join", Is: wire.IsSaga, Key: "string"}},
 	}
+
 	for _, name := range versions {
 		schema.Types[name] = wire.TypeSchema{Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: name, Type: "string"}}}
 	}
+
 	part := func(is wire.Sort, name string) wire.PartSchema {
 		return wire.PartSchema{Is: is, Name: name, Types: versions, Back: uint32(len(versions) - 1)}
 	}
@@ -35,6 +37,7 @@ func labelBuild(codec wire.Codec[label], versions ...string) []grains.Kind {
 	schema.Kinds[1].Parts = []wire.PartSchema{part(wire.IsData, ""), part(wire.IsSignal, "more")}
 	more := txn.Signal[label]("more")
 	kinds := txn.SagaKinds(txn.Saga("join", txn.Await(more, join, nil)), codec, nil, more.Codec(codec))
+
 	return wire.WithSchema(schema, append(kinds, stream.KindBy(stream.By[string](stream.Of[label]("news")), codec)))
 }
 
@@ -53,6 +56,7 @@ func TestEventsAndSagasInTwoVersions(t *testing.T) {
 		w.Upgrade(1, labelBuild(migrated, "Lower", "Upper"))
 		older, newer := w.at(0), w.at(1)
 		newer.does(`GET /sagas/join/before/data => 200 {"upper":"A"}`)
+
 		for key := range 8 { // Their grains are on silos of both builds.
 			at := strings.NewReplacer("@", strconv.Itoa(key)).Replace
 			newer.does(at(`POST /streams/news/@ {"upper": "A"} => 204
@@ -62,6 +66,7 @@ func TestEventsAndSagasInTwoVersions(t *testing.T) {
 			newer.does(at(`POST /sagas/join/@/signals/more {"upper": "B"} => 204
 				GET /sagas/join/@/result => 200 {"upper":"AB"}`))
 			older.does(at(`GET /sagas/join/@/result => 200 {"lower":"ab"}`))
+
 			for want, u := range map[string]user{`{"lower":"a"}.*{"lower":"b"}`: older, `{"upper":"A"}.*{"upper":"B"}`: newer} {
 				news := u.listen(at(`GET /streams/news/@?after=start`))
 				require.Regexp(t, want, fmt.Sprint(news.next(), news.next(), news.next()))
@@ -81,6 +86,7 @@ func TestAValueIsWeighedBeforeItIsDecoded(t *testing.T) {
 			return list{string(b)}, nil
 		},
 	}
+
 	kinds := []grains.Kind{stream.KindBy(stream.By[string](stream.Of[list]("news")), heavy)}
 	kinds = wire.WithSchema(labelBuild(labelCodec(false), "Text")[0].Table(), kinds)
 	quotas := map[string]silo.Quota{"small": {Memory: 1 << 20}}

@@ -36,10 +36,12 @@ func namesOf(peers []presence.Peer[web.Caret], err error) string {
 	} else if err != nil {
 		return err.Error()
 	}
+
 	var all []string
 	for _, p := range peers {
 		all = append(all, p.Principal+":"+p.Value.Name)
 	}
+
 	slices.Sort(all)
 	return strings.Join(all, " ")
 }
@@ -52,6 +54,7 @@ func (w *world) sight(m *presence.Member[web.Caret]) func(after time.Duration, w
 			last.Store(namesOf(peers, err))
 		}
 	}()
+
 	return func(after time.Duration, want string) {
 		w.t.Helper()
 		time.Sleep(after)
@@ -62,7 +65,9 @@ func (w *world) sight(m *presence.Member[web.Caret]) func(after time.Duration, w
 func TestPresenceComesAndGoes(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
 		device := w.Device("ada")
-		ada, server, client := w.enter(device, "k", ""), w.enter(w.Silo(1), "k", "silo"), w.enter(w, "k", "client")
+		ada := w.enter(device, "k", "")
+		server := w.enter(w.Silo(1), "k", "silo")
+		client := w.enter(w, "k", "client")
 		adaSees, clientSees := w.sight(ada), w.sight(client)
 		adaSees(time.Second, ":client :silo")
 		clientSees(20*time.Second, ":silo ada:")
@@ -110,10 +115,12 @@ func TestPresenceOutlivesEachSilo(t *testing.T) {
 			w.Restart(i)
 			w.Settle()
 		}
+
 		for i := range 3 {
 			began := time.Now()
 			require.NoError(t, w.Stop(t.Context(), i))
 			require.Less(t, time.Since(began), 10*time.Second)
+
 			sees(7*time.Second, "ada:still")
 			w.Restart(i)
 			w.Settle()
@@ -123,7 +130,9 @@ func TestPresenceOutlivesEachSilo(t *testing.T) {
 
 func TestPresenceByHTTPAndItsRules(t *testing.T) {
 	simulate(t, graintest.Config{}, func(t *testing.T, w *world) {
-		u, ada := w.at(0), w.enter(w.Device("ada"), "k", "forbidden")
+		u := w.at(0)
+		ada := w.enter(w.Device("ada"), "k", "forbidden")
+
 		u.does(`
 			POST /grains/carets/k/Show {"member": "m", "number": 2, "value": {"name": "new"}} => 204
 			POST /grains/carets/k/Show {"member": "m", "number": 1, "value": {"name": "late"}} => 204
@@ -135,12 +144,15 @@ func TestPresenceByHTTPAndItsRules(t *testing.T) {
 			GET /grains/carets/k/Show?args={} => 405 MethodNotAllowed not-run
 			POST /grains/carets/vault/Show ["m", 1, {}] => 403 Denied not-run
 			POST /grains/carets/vault/Watch ["w", 0] => 403 Denied not-run`)
+
 		u.as("eve").does(`POST /grains/carets/k/Hide {"member": "m", "number": 9} => 204`)
 		w.sight(ada)(time.Second, "alice:new")
 		require.ErrorIs(t, ada.Err(), grains.ErrDenied)
 		require.ErrorIs(t, ada.Set(web.Caret{Name: strings.Repeat("x", 2046)}), grains.ErrTooLarge)
-		require.Regexp(t, `^200 {"version":\d+,"whole":true,"peers":\[{"id":"\w+","principal":"alice","value":{"anchor":"","head":"","name":"new"}}\],"gone":\[\]}$`,
+		require.Regexp(t,
+			`^200 {"version":\d+,"whole":true,"peers":\[{"id":"\w+","principal":"alice","value":{"anchor":"","head":"","name":"new"}}\],"gone":\[\]}$`,
 			u.ask(`POST /grains/carets/k/Watch ["w", 0]`).short)
+
 		w.serve(0, silo.APIConfig{Serve: []string{"lobby"}}).does(`
 			POST /grains/lobby/-/Show?key= ["m", 1, {}] => 204
 			POST /grains/carets/k/Watch ["w", 0] => 404 NotFound not-run`)

@@ -48,6 +48,7 @@ func TestCalls(t *testing.T) {
 			POST /grains/web.Room/r/Shout => 404 NotFound not-run
 			POST /grains/saga:checkout/r/Advance => 404 NotFound not-run
 			GET /nothing => 404 NotFound not-run`)
+
 		time.Sleep(time.Second)
 		w.at(1).does(`POST /grains/web.Room/r/Knock [0] => 200 3`)
 		require.Contains(t, w.metrics(0), `martinelli_api_requests_total{op="call",status="422"} 3`)
@@ -69,9 +70,15 @@ func TestBodiesAsPeopleSendThem(t *testing.T) {
 			u.does(`GET /variables/title/k => 200 "né"
 				POST /variables/title/k {"set": ""} => 204`)
 		}
-		for _, other := range []user{u.with("Content-Type", "text/xml"), u.with("Content-Type", "text/json; charset=koi8-r"), u.with("Content-Encoding", "gzip")} {
+
+		for _, other := range []user{
+			u.with("Content-Type", "text/xml"),
+			u.with("Content-Type", "text/json; charset=koi8-r"),
+			u.with("Content-Encoding", "gzip"),
+		} {
 			other.does(`POST /variables/title/k {} => 415 UnsupportedMediaType not-run`)
 		}
+
 		u.does(`POST /variables/title/k {"set":"` + strings.Repeat("x", 90) + `"} => 204
 			POST /variables/title/k {"set":"` + strings.Repeat("x", 91) + `"} => 413 TooLarge not-run`)
 		w.at(0).does(`POST /variables/title/k {"set":` + strings.Repeat("[", 1e5) + ` => 400 BadRequest not-run body`)
@@ -82,7 +89,9 @@ func TestVariablesOfEachType(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
 		ctx := t.Context()
 		require.NoError(t, web.Pins.At(w, "k").Add(ctx, web.Card{Title: "go"}))
-		require.NoError(t, web.Baskets.On(w).Update(ctx, "tea", func(n *crdt.CounterStore, as *crdt.Minter) crdt.Change[*crdt.CounterStore] { return n.Add(as, 2) }))
+		require.NoError(t,
+			web.Baskets.On(w).Update(ctx, "tea", func(n *crdt.CounterStore, as *crdt.Minter) crdt.Change[*crdt.CounterStore] { return n.Add(as, 2) }))
+
 		w.at(0).does(`
 			GET /variables/items/k => 200 []
 			GET /variables/title/k => 200 null
@@ -121,6 +130,7 @@ func TestVariablesOfEachType(t *testing.T) {
 			POST /variables/prices/k {"put": [{"key": "a"}]} => 400 BadRequest not-run put[0]
 			POST /variables/title/k {} => 400 BadRequest not-run set
 			POST /variables/baskets {"set": 1} => 400 BadRequest not-run set`)
+
 		w.at(2).does(`
 			GET /variables/items => 200 ["k"]
 			GET /variables/items/k => 200 ["","a","b"]
@@ -136,6 +146,7 @@ func TestVariablesOfEachType(t *testing.T) {
 			GET /variables/armed/k => 200 false
 			GET /variables/notes/alice => 200 ["mine"]
 			GET /variables/baskets => 200 [{"key":"tea","value":2}]`)
+
 		pins, err := web.Pins.At(w, "k").All(ctx)
 		require.NoError(t, err)
 		require.Equal(t, []web.Card{{Title: "json"}}, slices.Collect(pins))
@@ -148,7 +159,10 @@ func card(owner, title string) string {
 
 func TestViewsAndPages(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
-		u, a, b, c := w.at(0), card("alice", "a"), card("alice", "b"), card("bob", "c")
+		u := w.at(0)
+		a := card("alice", "a")
+		b := card("alice", "b")
+		c := card("bob", "c")
 		u.does(`POST /variables/cards {"add": [` + c + `,` + b + `,` + a + `, {"owner": "alice"}]} => 204`)
 		time.Sleep(time.Second)
 		var page struct {
@@ -157,6 +171,7 @@ func TestViewsAndPages(t *testing.T) {
 		}
 		require.NoError(t, json.Unmarshal([]byte(strings.TrimPrefix(u.ask(`GET /views/by-owner/page?group=alice&size=1`).short, "200")), &page))
 		require.Equal(t, `[`+a+`]`, string(page.Items))
+
 		w.at(1).does(`
 			GET /views/open => 200 [` + a + `,` + b + `,` + c + `]
 			GET /views/by-owner?group=alice => 200 [` + a + `,` + b + `]
@@ -168,6 +183,7 @@ func TestViewsAndPages(t *testing.T) {
 			GET /views/by-owner/page?group=alice&size=10001 => 400 BadRequest not-run size
 			GET /views/open?group=alice => 400 BadRequest not-run group
 			GET /views/open/page => 404 NotFound not-run`)
+
 		u.as("bob").does(`GET /views/by-owner/page?group=bob&after=` + page.Next + ` => 400 BadRequest not-run after`)
 
 		u.socket("alice").does(`> {"id":1,"op":"read","name":"by-owner","group":"alice","local":true}
@@ -175,7 +191,8 @@ func TestViewsAndPages(t *testing.T) {
 			> {"id":2,"op":"read","name":"by-owner","group":"bob","local":true}
 			2 Denied not-run`)
 
-		group, live := u.listen(`GET /views/by-owner?group=alice`), u.listen(`GET /views/by-owner/page?group=alice`)
+		group := u.listen(`GET /views/by-owner?group=alice`)
+		live := u.listen(`GET /views/by-owner/page?group=alice`)
 		group.gets(`{"value":[` + a + `,` + b + `]}`)
 		live.gets(`{"value":{"items":[` + a + `,` + b + `],"total":2,"next":""}}`)
 		u.does(`POST /variables/cards {"remove": [` + a + `,` + c + `]} => 204`)
@@ -198,12 +215,15 @@ func TestSagas(t *testing.T) {
 			POST /sagas/checkout/1/cancel => 409 TooLate not-run
 			POST /sagas/checkout/2 {"account": "a", "item": "tea", "price": 8} => 202
 			GET /sagas/checkout/2/result => 422 web.TooPoor run pay {"lacks":1}`)
+
 		u.key("k").does(`
 			POST /sagas/checkout/3 {"account": "a", "item": "tea", "price": 1} => 202
 			POST /sagas/checkout/3 {"account": "a", "item": "tea", "price": 1} => 202
 			POST /sagas/checkout/3 {"account": "a", "item": "tea", "price": 2} => 422 KeyReused not-run`)
+
 		time.Sleep(time.Second)
 		require.Contains(t, u.ask(`GET /sagas/checkout/3`).short, `"phase":"running","step":"approved"`)
+
 		w.at(1).does(`
 			GET /sagas/checkout/3/data => 200 {"account":"a","item":"tea","price":1,"approvedBy":""}
 			POST /sagas/checkout/3/resume => 204
@@ -228,6 +248,7 @@ func TestOnlyWhatIsGivenIsServed(t *testing.T) {
 			GET /views/open => 404 NotFound not-run
 			POST /streams/sales/k {} => 404 NotFound not-run
 			POST /sagas/checkout/1 {} => 404 NotFound not-run`)
+
 		u.socket("alice").does(`> {"id":1,"op":"write","name":"tags","body":{"add":["t"]}}
 			1 NotFound not-run
 			> {"id":1,"op":"keys","name":"likes"}
@@ -236,10 +257,12 @@ func TestOnlyWhatIsGivenIsServed(t *testing.T) {
 			1 NotFound not-run
 			> {"id":1,"op":"call","name":"web.Account","key":"a","method":"Deposit","body":[1]}
 			1 NotFound not-run`)
+
 		w.at(0).does(`GET /variables/dataflow.outputs => 404 NotFound not-run`)
 		for _, wrong := range []silo.APIConfig{{}, {Serve: []string{"items", "itmes"}}, {Serve: []string{"*"}, Origins: []string{"*"}}} {
 			w.serve(0, wrong).does(`GET /variables/items/k => 500 Internal not-run`)
 		}
+
 		time.Sleep(6 * time.Second)
 		require.Contains(t, w.metrics(0), `name="api"`)
 	})
@@ -256,6 +279,7 @@ func TestLoginsAndOrigins(t *testing.T) {
 		u.with("Origin", "http://silo.test").does(who + `200 ["user:alice","r"]`)
 		private := u.does(`GET /variables/tags => 200 []`).header
 		require.Equal(t, "no-store nosniff", private.Get("Cache-Control")+" "+private.Get("X-Content-Type-Options"))
+
 		strict := w.serve(0, silo.APIConfig{Serve: []string{"*"}, RefuseAnonymous: true, Reserved: []string{"root"}})
 		strict.as("root").does(who + `401 Unauthenticated not-run`)
 		strict.with("Authorization", "").does(who + `401 Unauthenticated not-run`)
@@ -264,6 +288,7 @@ func TestLoginsAndOrigins(t *testing.T) {
 		require.Equal(t, "https://www.shop.test", friend.does(who+`200 ["user:alice","r"]`).header.Get("Access-Control-Allow-Origin"))
 		preflight := friend.as("bad").with("Access-Control-Request-Headers", "idempotency-key").does(`OPTIONS /variables/tags => 204`)
 		require.Equal(t, "idempotency-key", preflight.header.Get("Access-Control-Allow-Headers"))
+
 		for _, origin := range []string{"https://other.test", "null"} {
 			stranger := u.with("Origin", origin)
 			require.Empty(t, stranger.does(who+`403 WrongOrigin not-run`).header.Get("Access-Control-Allow-Origin"))
@@ -335,6 +360,7 @@ func TestErrorsSayTheNextStep(t *testing.T) {
 		} {
 			require.Regexp(t, want, u.does(request).problem.Detail)
 		}
+
 		denied := u.ask(`GET /grains/web.Room/vault/Who`).problem.Detail
 		require.Equal(t, 1, strings.Count(denied, "not authorized"), denied)
 		require.Equal(t, 1, strings.Count(denied, ".Who"), denied)

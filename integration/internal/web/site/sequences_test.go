@@ -15,15 +15,18 @@ import (
 
 func TestATextIsSplicedInUTF16(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
-		u, watch := w.at(0), w.at(1).listen(`GET /variables/texts/k`)
+		u := w.at(0)
+		watch := w.at(1).listen(`GET /variables/texts/k`)
 		watch.gets(`{"value":""}`)
 		u.does(`POST /variables/texts/k {"set": "🍷 red"} => 204`)
 		watch.gets(`{"splices":[{"at":0,"remove":0,"insert":"🍷 red"}]}`)
 		require.NoError(t, web.Texts.At(w, "k").Splice(t.Context(), 1, 1, ""))
+
 		watch.gets(`{"splices":[{"at":2,"remove":1,"insert":""}]}`)
 		resumed := w.at(2).with("Last-Event-ID", watch.id).listen(`GET /variables/texts/k`)
 		u.does(`POST /variables/texts/k {"set": "🍷reed"} => 204`)
 		resumed.gets(`{"splices":[{"at":4,"remove":0,"insert":"e"}]}`)
+
 		u.does(`
 			POST /variables/texts/k {"splices": [{"insert": "s"}, {"at": 2, "remove": 1, "insert": "s"}]} => 204
 			POST /variables/texts/k {} => 204
@@ -35,9 +38,11 @@ func TestATextIsSplicedInUTF16(t *testing.T) {
 			POST /variables/texts/k {"splices": [{"insert": "!"}]} => 403 Denied not-run
 			GET /variables/texts/vault => 403 Denied not-run
 			GET /variables/texts/k => 200 "🍷seeds"`)
+
 		for silo := range 3 { // The repetitions no longer fit the text.
 			w.at(silo).key("once").does(`POST /variables/texts/k {"splices": [{"at": 2, "remove": 5, "insert": "s"}]} => 204`)
 		}
+
 		u.does(`GET /variables/texts/k => 200 "🍷s"`)
 	})
 }
@@ -48,6 +53,7 @@ func TestListsAreSplicedAndMoved(t *testing.T) {
 		watch.gets(`{"value":[]}`)
 		w.at(0).does(`POST /variables/columns/k {"splices": [{"insert": ["a", "", "a", "c"]}]} => 204`)
 		watch.gets(`{"splices":[{"at":0,"remove":0,"insert":["a","","a","c"]}]}`)
+
 		w.at(0).does(`
 			POST /variables/columns/k {"splices": [{"at": 2, "remove": 1}], "moves": [{"from": 0, "to": 2}]} => 204
 			POST /variables/columns/k {"moves": [{"from": 0, "to": 3}]} => 400 BadRequest not-run moves[0]
@@ -74,10 +80,12 @@ func TestAnEditorExchangesDeltas(t *testing.T) {
 		for silo := range 3 {
 			w.at(silo).does(named(`SEND ` + delta + `} => 204`))
 		}
+
 		require.Contains(t, editor.next(), named(`"deltas":[`+delta+`]`))
 		for _, taken := range []string{`{"places": [["7.3", 1, "W.1", false]], "contents": [["7.3", "x"]]}`, `{"contents": [["W.1", "x"]]}`} {
 			require.Contains(t, w.at(1).ask(named(`SEND `+taken+`}`)).problem.Detail, "names that are taken")
 		}
+
 		w.at(1).does(named(`
 			SEND {"places": [["W.3", 1, "7.9", false]], "contents": [["W.3", "x"]]}} => 503 Unavailable not-run
 			SEND {"places": [["W.3", 1, "W.9", false]], "contents": [["W.3", "x"]]}} => 403 Denied not-run
@@ -87,11 +95,13 @@ func TestAnEditorExchangesDeltas(t *testing.T) {
 			SEND {"moves": [["W.3", "W.1"]]}} => 400 BadRequest not-run delta
 			POST /variables/texts/k {"delta": {}} => 400 BadRequest not-run seed
 			GET /variables/texts/k => 200 "🍷s"`))
+
 		editor.does(`
 			> {"id":2,"op":"watch","name":"items","key":"k","method":"deltas"}
 			2 BadRequest not-run method
 			> {"id":3,"op":"watch","name":"texts","key":"vault","method":"deltas"}
 			3 Denied not-run`)
+
 		require.NoError(t, web.Texts.At(w, "k").Read(t.Context(), func(text *crdt.Text) {
 			require.Equal(t, named(">W.1 <W.2"), fmt.Sprint(text.Cursor(1), text.CursorBefore(1)), "as pages write cursors")
 		}))
@@ -105,6 +115,7 @@ func TestADeltaUnderTakenIDsIsABadRequest(t *testing.T) {
 		for silo := range 4 {
 			w.at(silo).does(named(`SEND {"places": [["W.1", 2, "0.0", false]], "contents": [["W.1", "ab"]]}} => 204`))
 		}
+
 		for silo := range 4 {
 			for _, taken := range []string{
 				`{"places": [["7.3", 1, "W.1", false]], "contents": [["7.3", "x"]]}`, // of another writer
@@ -114,6 +125,7 @@ func TestADeltaUnderTakenIDsIsABadRequest(t *testing.T) {
 				w.at(silo).does(request)
 				w.at(silo).key(fmt.Sprint(silo, "-", len(taken))).does(request)
 			}
+
 			w.at(silo).does(`GET /variables/texts/k => 200 "ab"`)
 		}
 	})

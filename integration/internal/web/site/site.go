@@ -19,9 +19,11 @@ func Who(r *http.Request) (string, error) {
 	if cookie, err := r.Cookie("user"); user == "" && err == nil {
 		user = cookie.Value
 	}
+
 	if user == "bad" {
 		return "", errors.New("sign in first")
 	}
+
 	return user, nil
 }
 
@@ -32,8 +34,10 @@ func Handler(s *silo.Silo, static string) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/api/", http.StripPrefix("/api", s.API(Who, config)))
 	mux.Handle("/edge", s.Edges(Who, silo.EdgeConfig{Origins: origins}))
+
 	if static != "" {
 		mux.Handle("/", http.FileServer(http.Dir(static)))
 	}
+
 	return mux
 }

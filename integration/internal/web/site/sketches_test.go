@@ -17,12 +17,14 @@ func TestAnEditorSaysWhatItHas(t *testing.T) {
 		long := strings.Repeat("x", 3000)
 		require.NoError(t, web.Texts.At(w, "k").Append(t.Context(), long))
 		require.NoError(t, web.Columns.At(w, "k").Append(t.Context(), long))
+
 		watch := func(name, after string) *socket {
 			editor := w.at(0).socket("ann")
 			editor.conn.SetReadLimit(-1)
 			editor.send(`{"id":1,"op":"watch","name":%q,"key":"k","method":"deltas","after":%q}`, name, after)
 			return editor
 		}
+
 		filled := func(cells int, with byte) string {
 			return "sketch:" + base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{with}, 4+12*cells))
 		}
@@ -40,7 +42,8 @@ func TestAnEditorSaysWhatItHas(t *testing.T) {
 		}
 
 		// The replica has no room to keep this change for watchers. An editor that knows no sketches gets the whole state.
-		plain, sketching := watch("texts", ""), watch("texts", "sketch:")
+		plain := watch("texts", "")
+		sketching := watch("texts", "sketch:")
 		require.Contains(t, plain.next(), `"seed":`)
 		require.Contains(t, sketching.next(), `"seed":`)
 		require.NoError(t, web.Texts.At(w, "k").Append(t.Context(), strings.Repeat("y", 1<<20-20)))

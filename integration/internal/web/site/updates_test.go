@@ -55,6 +55,7 @@ func TestAWrongUpdateChangesNothing(t *testing.T) {
 		u := w.at(0)
 		u.does(putTasks)
 		before := u.ask("GET /variables/tasks/home").short
+
 		for _, c := range []struct{ request, problem, advice string }{
 			{updateOf("a", `{"titel": "x"}`), "400 BadRequest not-run update[0].value.titel", "Expected: owner, title"},
 			{updateOf("a", `{"title": "x", "Title": "y"}`), "400 BadRequest not-run update[0].value.Title", "twice"},
@@ -63,13 +64,26 @@ func TestAWrongUpdateChangesNothing(t *testing.T) {
 			{updateOf("c", `{"title": "x"}`), "404 NoRecord not-run update[0].key", `no record with the key "c"`},
 			{updateOf("a", `{"title": "x", "owner": ""}`), "403 Denied not-run", ""},
 			{`POST /variables/tasks/vault {"update": [{"key": "c", "value": {"done": true}}]}`, "403 Denied not-run", ""},
-			{`POST /variables/tasks/home {"update": [{"key": "a", "value": {"title": "x"}}, {"key": "c", "value": {"title": "x"}}]}`, "404 NoRecord not-run update[1].key", ""},
-			{`POST /variables/tasks/home {"update": [{"key": "a", "value": {"title": "x"}}], "delete": ["b"]}`, "400 BadRequest not-run update", "Send two writes"},
-			{`POST /variables/tasks/home {"update": [{"key": "a", "value": {"title": "x"}}, {"key": "a", "value": {}}]}`, "400 BadRequest not-run update[1].key", "twice"},
+			{
+				`POST /variables/tasks/home {"update": [{"key": "a", "value": {"title": "x"}}, {"key": "c", "value": {"title": "x"}}]}`,
+				"404 NoRecord not-run update[1].key",
+				"",
+			},
+			{
+				`POST /variables/tasks/home {"update": [{"key": "a", "value": {"title": "x"}}], "delete": ["b"]}`,
+				"400 BadRequest not-run update",
+				"Send two writes",
+			},
+			{
+				`POST /variables/tasks/home {"update": [{"key": "a", "value": {"title": "x"}}, {"key": "a", "value": {}}]}`,
+				"400 BadRequest not-run update[1].key",
+				"twice",
+			},
 			{`POST /variables/prices/home {"update": [{"key": "a", "value": 1}]}`, "400 BadRequest not-run update", "variable.MergeFields"},
 		} {
 			require.Contains(t, u.does(c.request+" => "+c.problem).problem.Detail, c.advice)
 		}
+
 		require.Equal(t, before, u.ask("GET /variables/tasks/home").short)
 	})
 }
@@ -85,7 +99,8 @@ func TestAWriteUpdatesSeveralRecords(t *testing.T) {
 
 func TestARepeatedUpdateGetsItsFirstAnswer(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 1}, func(t *testing.T, w *world) {
-		u, update := w.at(0), updateOf("b", `{"title": "x", "done": false}`)
+		u := w.at(0)
+		update := updateOf("b", `{"title": "x", "done": false}`)
 		u.key("k").does(update + " => 404 NoRecord not-run update[0].key") // The key stays unused.
 		u.does(putTasks)
 		u.key("k").does(update + " => 204")
@@ -106,12 +121,14 @@ func TestWatchersGetTheWholeRecordOfAnUpdate(t *testing.T) {
 			return `[{"key":"a","value":` + strings.Replace(fullTask, "wine", title, 1) + `}]`
 		}
 		w.at(0).does(`POST /variables/tasks/home {"put": ` + entry("wine") + `} => 204`)
+
 		w.at(0).socket("bob").does(`
 			> {"id":1,"op":"watch","name":"tasks","key":"home"}
 			{"id":1,"update":{"value":` + entry("wine") + `}}
 			> {"id":2,"op":"write","name":"tasks","key":"home","body":{"update":[{"key":"a","value":{"title":"tea"}}]}}
 			{"id":1,"update":{"added":` + entry("tea") + `,"removed":` + entry("wine") + `},"ack":2}
 			{"id":2,"result":null}`)
+
 		w.at(0).does(`POST /queries/tasks/home {"where": {"field": "value.title", "eq": "tea"}} => 200 {"items":` + entry("tea") + `,"total":1,"next":""}`)
 	})
 }
@@ -134,9 +151,11 @@ func parcelKinds(decoded *atomic.Int64) []wire.Kind {
 				}
 				return err
 			})
+
 			return p, err
 		},
 	}
+
 	schema := &wire.Schema{
 		Package: "parcels",
 		Kinds:   []wire.KindSchema{{Name: "parcels", Is: wire.IsVariable, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: []string{"map"}}}}},
@@ -146,6 +165,7 @@ func parcelKinds(decoded *atomic.Int64) []wire.Kind {
 			"parcel": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Inner", Type: "label"}}},
 		},
 	}
+
 	return wire.WithSchema(schema, []wire.Kind{variable.MergingMapKind(parcels, labelCodec(false), parcelCodec, map[uint32]string{1: "Inner"})})
 }
 
@@ -156,7 +176,9 @@ func TestSeveralUpdatesReadOnlyTheirRecords(t *testing.T) {
 		for i := range rows {
 			require.NoError(t, parcels.On(w).Set(t.Context(), label{text: fmt.Sprint(i)}, parcel{label{text: "old"}}))
 		}
-		u, before := w.at(0), decoded.Load()
+
+		u := w.at(0)
+		before := decoded.Load()
 		u.does(`POST /variables/parcels {"update": [{"key": {"text": "1"}, "value": {"inner": {"text": "new"}}}, {"key": {"text": "2"}, "value": {"inner": {}}}]} => 204`)
 		require.Less(t, decoded.Load()-before, int64(rows/10))
 	})
@@ -169,6 +191,7 @@ func TestAWriteUpdatesMoreRecordsThanFitIntoAMessage(t *testing.T) {
 		for i := range rows {
 			w.at(0).does(fmt.Sprintf(`POST /variables/tasks/home {"put": [{"key": "%d", "value": {"title": %q}}]} => 204`, i, title))
 		}
+
 		for silo := range 4 { // Some of them must ask another silo.
 			var updates []string
 			for i := range rows {
@@ -176,6 +199,7 @@ func TestAWriteUpdatesMoreRecordsThanFitIntoAMessage(t *testing.T) {
 			}
 			w.at(silo).does(`POST /variables/tasks/home {"update": [` + strings.Join(updates, ",") + `]} => 204`)
 		}
+
 		w.Settle()
 		for i := range rows {
 			require.Equal(t, web.Task{Title: title, Points: int32(300 + i)}, w.task(fmt.Sprint(i)))
@@ -189,6 +213,7 @@ func TestAnUpdateKeepsWhatALaterBuildHasWritten(t *testing.T) {
 		for _, later := range []string{red, blue} { // This build cannot tell the two keys apart, and shows the last.
 			require.NoError(t, parcels.On(w).Set(t.Context(), label{text: "a", later: later}, parcel{label{text: "old", later: later}}))
 		}
+
 		w.at(0).does(`
 			POST /variables/parcels {"update": [{"key": {"text": "a"}, "value": {"inner": {"text": "new"}}}]} => 204
 			GET /variables/parcels => 200 [{"key":{"text":"a"},"value":{"inner":{"text":"new"}}}]`)

@@ -83,10 +83,12 @@ func (pipes) Addr() net.Addr { return &net.TCPAddr{} }
 func (p pipes) dial(context.Context, string, string) (net.Conn, error) {
 	near, far := net.Pipe()
 	context.AfterFunc(p.test, func() { near.Close() })
+
 	select {
 	case p.conns <- far:
 	case <-p.Done():
 	}
+
 	return near, nil
 }
 
@@ -104,6 +106,7 @@ func (w *world) at(i int) user { return w.serve(i, silo.APIConfig{Serve: []strin
 func (w *world) serve(i int, config silo.APIConfig) user {
 	open, stop := context.WithCancel(w.t.Context())
 	listener := pipes{open, stop, w.t.Context(), make(chan net.Conn)}
+
 	// Subscriptions must outlast this timeout.
 	w.server = &http.Server{Handler: http.StripPrefix("/api", w.Silo(i).API(w.who, config)), ReadTimeout: 20 * time.Second, IdleTimeout: -1}
 	go w.server.Serve(listener)
@@ -126,6 +129,7 @@ func (u user) open(line string) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r.Header = u.header
 	return u.client.Do(r)
 }
@@ -153,11 +157,14 @@ func (u user) ask(line string) (a answer) {
 		return answer{short: err.Error()}
 	}
 	defer r.Body.Close()
+
 	body, _ := io.ReadAll(r.Body)
 	if r.Header.Get("Content-Type") == "application/problem+json" && json.Unmarshal(body, &a.problem) == nil {
 		body = []byte(a.problem.String())
 	}
-	a.short, a.header = strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, body)), r.Header
+
+	a.short = strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, body))
+	a.header = r.Header
 	return a
 }
 
@@ -166,10 +173,12 @@ func (u user) does(script string) (last answer) {
 	u.t.Helper()
 	for line := range strings.Lines(strings.TrimSpace(script)) {
 		request, want, _ := strings.Cut(strings.TrimSpace(line), " => ")
-		if last = u.ask(request); last.short != want {
+		last = u.ask(request)
+		if last.short != want {
 			u.t.Errorf("%.200s\n got: %.500s\nwant: %.500s\n%s", request, last.short, want, last.problem.Detail)
 		}
 	}
+
 	return last
 }
 
@@ -192,6 +201,7 @@ func (u user) listen(line string) *events {
 // next returns the data of an event, "end", or the name of a problem.
 func (e *events) next() string {
 	defer time.AfterFunc(time.Minute, func() { e.Close() }).Stop()
+
 	for name := ""; e.lines.Scan(); {
 		var p problem
 		switch field, value, _ := strings.Cut(e.lines.Text(), ": "); {
@@ -208,6 +218,7 @@ func (e *events) next() string {
 			return name
 		}
 	}
+
 	return "closed"
 }
 
@@ -232,6 +243,7 @@ func (u user) dial() *socket {
 	go func() {
 		defer conn.CloseNow()
 		defer close(s.messages)
+
 		for {
 			_, message, err := conn.Read(u.ctx)
 			if err != nil {
@@ -240,6 +252,7 @@ func (u user) dial() *socket {
 			s.messages <- string(message)
 		}
 	}()
+
 	return s
 }
 
@@ -265,6 +278,7 @@ func (s *socket) next() string {
 		if json.Unmarshal([]byte(message), &m) == nil && m.Error != nil {
 			return fmt.Sprint(m.ID, " ", m.Error)
 		}
+
 		return message
 	case <-time.After(20 * time.Second):
 		return "nothing"

@@ -107,6 +107,7 @@ func (u Use) Steps(steps ...func() error) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -180,11 +181,13 @@ func ValuesAt(ctx context.Context, read func(context.Context) (iter.Seq[flow.Ent
 	if err != nil {
 		return nil, err
 	}
+
 	for e := range all {
 		if e.Key == key {
 			values = append(values, e.Value)
 		}
 	}
+
 	slices.Sort(values)
 	return values, nil
 }

@@ -28,7 +28,7 @@ var (
 // Account keeps a txn.State.
 type Account interface {
 	grains.Keyed[string]
-	// Enter says whether the round is new.
+	// Enter reports whether the round is new.
 	Enter(ctx context.Context, round int64) (bool, error)
 	// Book does all that a block can do, once for each round. It takes from the stock what the round before has added.
 	Book(ctx context.Context, round, before int64) error
@@ -59,13 +59,16 @@ func (a *account) Book(ctx context.Context, round, before int64) error {
 		if isNew, err := a.Enter(ctx, round); err != nil || !isNew {
 			return err
 		}
+
 		_, err := other.Enter(ctx, round)
 		if err == nil && before > 0 {
 			err = Stock.At(a, key).Take(ctx, uint64(before))
 		}
+
 		if err != nil {
 			return err
 		}
+
 		return errors.Join(
 			Stock.At(a, key).Add(ctx, uint64(round)), Movements.At(a, key).Add(ctx, round),
 			Bookings.At(a, key).Publish(ctx, Sale{Round: round}), GetTill(a, key).Charge(ctx, "block", round, nil))
@@ -112,6 +115,7 @@ func (d *desk) Rounds(ctx context.Context) ([]int64, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		other, err := GetDrawer(d, Volume{d.Key(), 2020}).Rounds(ctx)
 		return slices.Concat(own, other), err
 	})
@@ -177,6 +181,7 @@ func (a *archive) Marked(ctx context.Context) (rounds []int64, _ error) {
 			rounds = append(rounds, n)
 		}
 	}
+
 	return append(rounds, int64(len(all))), err
 }
 
@@ -193,6 +198,7 @@ func blocks() []probe.Feature {
 				if err != nil {
 					return nil, err
 				}
+
 				other, err := savings(u, u.Key).Rounds(ctx)
 				return slices.Concat(own, other), err
 			})

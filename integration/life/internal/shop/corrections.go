@@ -24,6 +24,7 @@ func corrections() []probe.Feature {
 				if err == nil {
 					_, err = data.Put(ctx, record, cluster.PutOptions{})
 				}
+
 				return err
 			},
 			Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
@@ -31,11 +32,13 @@ func corrections() []probe.Feature {
 				if err != nil {
 					return nil, err
 				}
+
 				seen, err := read(ctx, u, u.Key+byHand)
 				return slices.Concat(shown, seen), err
 			},
 		}
 	}
+
 	return []probe.Feature{
 		corrected("txn.State that an administrator puts", "shop.Account", func(ctx context.Context, u probe.Use, key string) ([]int64, error) {
 			return GetAccount(u, key).Rounds(ctx)
@@ -48,9 +51,11 @@ func corrections() []probe.Feature {
 
 // storedRounds gets the only state of a grain.
 func storedRounds(ctx context.Context, u probe.Use, kind, key string) (data *cluster.Data, r cluster.Record, rounds []int64, err error) {
-	if data, err = u.Data(ctx); err != nil {
+	data, err = u.Data(ctx)
+	if err != nil {
 		return nil, r, nil, err
 	}
+
 	for r, err := range data.Get(ctx, kind, key) {
 		if err == nil {
 			err = json.Unmarshal(r.Value, &rounds)
@@ -58,7 +63,9 @@ func storedRounds(ctx context.Context, u probe.Use, kind, key string) (data *clu
 		if err != nil {
 			err = fmt.Errorf("getting %s/%s: %w", kind, key, err)
 		}
+
 		return data, r, rounds, err
 	}
+
 	return data, cluster.Record{Kind: kind, Key: key, Tag: cluster.Absent}, nil, nil
 }

@@ -66,6 +66,7 @@ func (c *cubby) Fill(ctx context.Context, round int64) error {
 			return err
 		}
 	}
+
 	c.saved.Value = round
 	_, err := c.Swap(ctx, round)
 	return errors.Join(err, c.saved.Save(ctx))
@@ -89,9 +90,14 @@ func (c *cubby) Swap(ctx context.Context, round int64) (int64, error) {
 		if err == nil {
 			err = c.held.Delete(ctx)
 		}
+
 		if err == nil && round != 0 {
-			err = c.held.Update(ctx, func(held *int64) error { *held += round; return nil })
+			err = c.held.Update(ctx, func(held *int64) error {
+				*held += round
+				return nil
+			})
 		}
+
 		return before, err
 	})
 }
@@ -136,6 +142,7 @@ func deletions() []probe.Feature {
 			if err := errors.Join(Tidy.At(u, empty).Delete(ctx), Tidy.At(u, full).Start(ctx, Chore{})); err != nil {
 				return err
 			}
+
 			_, err := Tidy.At(u, full).Wait(ctx)
 			return err
 		},
@@ -144,10 +151,12 @@ func deletions() []probe.Feature {
 			if _, err := Tidy.At(u, empty).Status(ctx); !errors.Is(err, txn.ErrNoRun) {
 				return probe.Flag(false, err)
 			}
+
 			chore, err := Tidy.At(u, full).Data(ctx)
 			if err == nil {
 				u.Claim(chore.Key, fmt.Sprint("round ", u.Round()))
 			}
+
 			return probe.Flag(true, err)
 		},
 	}}

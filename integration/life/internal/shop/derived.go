@@ -68,10 +68,12 @@ func spoiled(ctx context.Context, p variable.Place, key string) error {
 	if key != Spoil {
 		return nil
 	}
+
 	is, err := Spoiled.On(p).Contains(ctx, key)
 	if is {
 		return ErrShut
 	}
+
 	return err
 }
 
@@ -98,8 +100,12 @@ func (o *order) Place(ctx context.Context, p Placed) error {
 	if err := o.saved.Save(ctx); err != nil {
 		return err
 	}
+
 	return txn.Atomic(ctx, o, func(ctx context.Context) error {
-		return o.booked.Update(ctx, func(to *Placed) error { *to = p; return nil })
+		return o.booked.Update(ctx, func(to *Placed) error {
+			*to = p
+			return nil
+		})
 	})
 }
 
@@ -118,7 +124,9 @@ func paged[R comparable](ctx context.Context, g *dataflow.Group[string, R], roun
 		for _, row := range page.Items {
 			rounds = append(rounds, round(row))
 		}
-		if after = page.Next; err != nil || after == "" {
+
+		after = page.Next
+		if err != nil || after == "" {
 			return rounds, err
 		}
 	}

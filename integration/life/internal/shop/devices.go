@@ -42,6 +42,7 @@ func walked(ctx context.Context, p variable.Place, name string) ([]int64, error)
 	if err != nil {
 		return nil, err
 	}
+
 	steps, err := Steps.At(p, name).Value(ctx)
 	return append(list, steps), err
 }
@@ -84,6 +85,7 @@ func devices() []probe.Feature {
 			if err != nil {
 				return err
 			}
+
 			return u.Steps(
 				func() error { return contact(ctx, n, phone) },
 				func() error { return walk(ctx, n, phone, u) },
@@ -110,10 +112,12 @@ func devices() []probe.Feature {
 			if err != nil {
 				return err
 			}
+
 			session, err := n.Online(ctx)
 			if err != nil {
 				return err
 			}
+
 			return txn.Atomic(ctx, session, func(ctx context.Context) error {
 				_, err := GetAccount(session, phone).Enter(ctx, u.Round())
 				return err
@@ -154,6 +158,7 @@ func devices() []probe.Feature {
 				}
 				rounds = append(rounds, refused...)
 			}
+
 			return rounds, nil
 		}),
 	}}

@@ -27,7 +27,8 @@ type Heard struct {
 // add drops repetitions as the manual says. So it loses an event whose position was used before.
 func (h *Heard) add(s Sale, at stream.Position) {
 	if at > h.Last {
-		h.Rounds, h.Last = append(h.Rounds, s.Round), at
+		h.Rounds = append(h.Rounds, s.Round)
+		h.Last = at
 	}
 }
 
@@ -79,10 +80,13 @@ func published(ctx context.Context, t stream.Topic[Sale], n int) (rounds []int64
 		if err != nil {
 			return nil, fmt.Errorf("after the events %v: %w", rounds, err)
 		}
-		if rounds = append(rounds, e.Value.Round); len(rounds) == n {
+
+		rounds = append(rounds, e.Value.Round)
+		if len(rounds) == n {
 			return rounds, nil
 		}
 	}
+
 	return nil, fmt.Errorf("after the events %v: %w", rounds, context.Cause(ctx))
 }
 

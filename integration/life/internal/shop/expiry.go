@@ -29,7 +29,12 @@ func (v *voucher) Issue(ctx context.Context, round int64) error {
 	if err := v.saved.Save(ctx); err != nil {
 		return err
 	}
-	set := func(to *int64) error { *to = round; return nil }
+
+	set := func(to *int64) error {
+		*to = round
+		return nil
+	}
+
 	return txn.Atomic(ctx, v, func(ctx context.Context) error {
 		return errors.Join(v.lasting.Update(ctx, set), v.brief.Update(ctx, set))
 	})

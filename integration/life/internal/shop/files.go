@@ -31,6 +31,7 @@ func (s *scanner) Scan(ctx context.Context, round int64) error {
 	if err != nil {
 		return err
 	}
+
 	content, _ := json.Marshal(probe.With(rounds, round)) // numbers
 	_, err = Scans.At(s, s.Key()).Put(ctx, bytes.NewReader(content), files.Options{Owner: Customer})
 	return err
@@ -44,10 +45,12 @@ func (s *scanner) Rounds(ctx context.Context) (rounds []int64, _ error) {
 		return nil, err
 	}
 	defer r.Close()
+
 	content, err := io.ReadAll(r)
 	if err == nil {
 		err = json.Unmarshal(content, &rounds)
 	}
+
 	return rounds, err
 }
 

@@ -31,11 +31,13 @@ func passOn(ctx context.Context, from, to *edge.Node) error {
 		return err
 	}
 	defer part()
+
 	for status := range to.Watch(ctx) {
 		if status.Pending == from.Status().Pending {
 			break
 		}
 	}
+
 	return ctx.Err()
 }
 

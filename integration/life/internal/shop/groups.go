@@ -15,7 +15,8 @@ const board = "board/"
 
 // pin makes that group, and one that is refused.
 func pin(ctx context.Context, n *edge.Node, round int64) error {
-	card, total := List.At(n, fmt.Sprint(board, round)), Steps.At(n, board)
+	card := List.At(n, fmt.Sprint(board, round))
+	total := Steps.At(n, board)
 	return errors.Join(
 		n.Create(ctx, card),
 		n.Group(ctx, func(ctx context.Context) error {
@@ -32,6 +33,7 @@ func pinned(ctx context.Context, n *edge.Node, _ probe.Use) (rounds []int64, _ e
 	if err := n.Hold(ctx, cards); err != nil {
 		return nil, err
 	}
+
 	keys, err := cards.Keys(ctx)
 	for _, key := range keys {
 		card, err := List.At(n, key).All(ctx)
@@ -40,6 +42,7 @@ func pinned(ctx context.Context, n *edge.Node, _ probe.Use) (rounds []int64, _ e
 		}
 		rounds = slices.AppendSeq(rounds, card)
 	}
+
 	slices.Sort(rounds)
 	return rounds, err
 }

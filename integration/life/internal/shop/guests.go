@@ -87,7 +87,8 @@ func guests() []probe.Feature {
 		Name: "change that a rule allows after another", Want: probe.Each, Lags: true, Single: true, OnDevice: true,
 		Write: func(ctx context.Context, u probe.Use) error {
 			return u.OnDevice(ctx, "laptop", true, func(n *edge.Node) error {
-				visits, reviews := Visits.At(n, Customer), Reviews.At(n, Customer)
+				visits := Visits.At(n, Customer)
+				reviews := Reviews.At(n, Customer)
 				return u.Steps(
 					func() error { return n.Hold(ctx, visits, reviews) },
 					func() error { return errors.Join(visits.Add(ctx, u.Round()), reviews.Add(ctx, u.Round())) },
@@ -116,10 +117,12 @@ func guests() []probe.Feature {
 			if err != nil {
 				return nil, err
 			}
+
 			ended, err := book(u, "ticket", u.Key).Lines(ctx)
 			for _, l := range slices.DeleteFunc(slices.Clone(ended), func(l Line) bool { return l.Key == present }) {
 				rounds = append(rounds, l.Round)
 			}
+
 			return rounds, err
 		},
 	}}

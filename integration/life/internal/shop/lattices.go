@@ -65,6 +65,7 @@ func lattice[L crdt.Lattice[L]](name string, f variable.Family[string, *variable
 					return err
 				}
 			}
+
 			return nil
 		},
 		Read: func(ctx context.Context, u probe.Use) (shown []int64, err error) {
@@ -163,6 +164,7 @@ func lattices() []probe.Feature {
 				case u.Before() > 0:
 					after = crdt.At(u.Before())
 				}
+
 				return o.Add(u.Round(), after, crdt.End[int64]())
 			}))
 }

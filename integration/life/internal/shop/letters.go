@@ -85,6 +85,7 @@ func (w *worker) work(ctx context.Context, round int64) error {
 		<-ctx.Done()
 		return ctx.Err()
 	}
+
 	return book(w, "worker", w.Key()).Note(ctx, round, "")
 }
 
@@ -109,10 +110,12 @@ func Letters(ctx context.Context, u probe.Use) ([]cluster.DeadLetter, error) {
 func Retry(ctx context.Context, u probe.Use) error {
 	left, err := Letters(ctx, u)
 	for _, l := range left {
-		if err = errors.Join(err, fmt.Errorf("letter %s is still there: %s", l.ID, l.Error)); !l.Retrying {
+		err = errors.Join(err, fmt.Errorf("letter %s is still there: %s", l.ID, l.Error))
+		if !l.Retrying {
 			err = errors.Join(err, u.RetryDeadLetters(ctx, l.ID))
 		}
 	}
+
 	return err
 }
 
@@ -141,11 +144,13 @@ func letters() (all []probe.Feature) {
 				if err != nil {
 					return nil, err
 				}
+
 				left, err := Letters(ctx, u)
 				there, err := probe.Flag(len(left) > 0 && left[0].Source == source, err)
 				return append(rounds, there...), err
 			},
 		})
 	}
+
 	return all
 }

@@ -28,6 +28,7 @@ func logins() []probe.Feature {
 					rounds = append(rounds, l.Round)
 				}
 			}
+
 			return rounds, err
 		},
 	}}

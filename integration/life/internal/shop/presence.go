@@ -26,12 +26,15 @@ var meeting = probe.Feature{
 				return err
 			}
 			defer m.Leave()
+
 			both[i] = m
 		}
+
 		own := Shopper{u.Round()}
 		if err := both[0].Set(own); err != nil {
 			return err
 		}
+
 		for others, err := range both[1].Others(ctx) {
 			if err != nil {
 				return err
@@ -40,6 +43,7 @@ var meeting = probe.Feature{
 				return book(u, "meeting", u.Key).Note(ctx, own.Round, fmt.Sprint(own.Round))
 			}
 		}
+
 		return cmp.Or(both[0].Err(), ctx.Err())
 	},
 }

@@ -37,7 +37,8 @@ var (
 )
 
 func writeTickets(ctx context.Context, u probe.Use) error {
-	m, round := Tickets.At(u, u.Key), u.Round()
+	m := Tickets.At(u, u.Key)
+	round := u.Round()
 	if u.Before() == 0 {
 		if err := m.Set(ctx, 0, Ticket{Opened: round}); err != nil {
 			return err
@@ -45,6 +46,7 @@ func writeTickets(ctx context.Context, u probe.Use) error {
 	} else if err := m.Remove(ctx, u.Before()); err != nil {
 		return err
 	}
+
 	return errors.Join(
 		m.Update(ctx, 0, func(t *Ticket) { t.Rounds = probe.With(t.Rounds, round) }),
 		m.Update(ctx, 0, func(t *Ticket) { t.Last = round }),
@@ -75,12 +77,15 @@ func watchTickets(ctx context.Context, u probe.Use) ([]int64, error) {
 	for _, order := range []query.Order[ticketRow]{ticketKey.Asc(), ticketKey.Desc()} {
 		next, stop := iter.Pull2(query.At(u, Tickets, u.Key).Watch(ctx, allTickets.OrderBy(order).Size(1)))
 		defer stop()
+
 		page, err, _ := next()
 		if err != nil {
 			return nil, err
 		}
+
 		rows = append(rows, page.Items...)
 	}
+
 	return ticketNumbers(rows), nil
 }
 
@@ -89,10 +94,12 @@ func queryTicketsByHTTP(ctx context.Context, u probe.Use) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var page struct{ Items []ticketRow }
 	if status != http.StatusOK || json.Unmarshal([]byte(answer), &page) != nil {
 		return nil, fmt.Errorf("status %d: %s", status, answer)
 	}
+
 	return ticketNumbers(page.Items), nil
 }
 

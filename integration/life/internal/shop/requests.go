@@ -20,6 +20,7 @@ func twice(ctx context.Context, u probe.Use, path, key, body, want string) error
 			return fmt.Errorf("%s: status %d: %s", path, status, answer)
 		}
 	}
+
 	return nil
 }
 
@@ -34,7 +35,7 @@ func requests() []probe.Feature {
 		},
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) { return GetAccount(u, partner).Rounds(ctx) },
 	}, {
-		// A write of Secrets never runs, and its refusal says whether the key is taken.
+		// A write of Secrets never runs, and its refusal reports whether the key is taken.
 		Name: "idempotency key", Of: call, Want: probe.Each, Single: true,
 		Read: func(ctx context.Context, u probe.Use) (taken []int64, _ error) {
 			for _, round := range u.Rounds {
@@ -47,6 +48,7 @@ func requests() []probe.Feature {
 					return nil, fmt.Errorf("status %d: %s", status, answer)
 				}
 			}
+
 			return taken, nil
 		},
 	}, {

@@ -19,7 +19,7 @@ type Purchase struct {
 	Padding []byte
 }
 
-// Approved says whether a run goes on.
+// Approved reports whether a run goes on.
 var Approved = txn.Signal[bool]("approved")
 
 // Buy has a step of each kind.
@@ -66,6 +66,7 @@ func buy(ctx context.Context, u probe.Use) error {
 			return err
 		}
 	}
+
 	return run(len(u.Rounds)-1).Start(ctx, Purchase{Key: u.Key, Round: u.Round()})
 }
 
@@ -74,6 +75,7 @@ func ended(rounds []int64) []int64 {
 	for i := 1; i < len(ends); i += 2 {
 		ends[i] = -ends[i]
 	}
+
 	slices.Sort(ends)
 	return ends
 }

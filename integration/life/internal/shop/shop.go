@@ -15,7 +15,9 @@ import (
 
 // Features lists all features of this package.
 func Features() []probe.Feature {
-	return slices.Concat(states(), giftCards(), blocks(), calls(), reminders(), appointments(), belts(), registries(), letters(), sagas(), workflows(), events(), variables(), lattices(), records(), globals(), derived(), triggers(), devices(), friends(), groups(), guests(), logins(), requests(), corrections(), deletions(), expiries(), texts(), memos(), scans())
+	return slices.Concat(states(), giftCards(), blocks(), calls(), reminders(), appointments(), belts(), registries(), letters(), sagas(), workflows(),
+		events(), variables(), lattices(), records(), globals(), derived(), triggers(), devices(), friends(),
+		groups(), guests(), logins(), requests(), corrections(), deletions(), expiries(), texts(), memos(), scans())
 }
 
 // Tenant travels with calls, and is stored with durable calls and runs of sagas.
@@ -70,10 +72,12 @@ func noted(work string) func(context.Context, probe.Use) ([]int64, error) {
 	return func(ctx context.Context, u probe.Use) (rounds []int64, _ error) {
 		lines, err := book(u, work, u.Key).Lines(ctx)
 		for _, l := range lines {
-			if rounds = append(rounds, l.Round); l.Key != "" {
+			rounds = append(rounds, l.Round)
+			if l.Key != "" {
 				u.Claim(work+" "+l.Key, fmt.Sprintf("round %d at %s", l.Round, u.Key))
 			}
 		}
+
 		slices.Sort(rounds)
 		return rounds, err
 	}

@@ -35,9 +35,12 @@ func (p *profile) Put(ctx context.Context, round int64, _ []byte) error {
 	if err := p.rounds.Save(ctx); err != nil {
 		return err
 	}
-	if p.odd.Value = len(p.rounds.Value)%2 == 1; p.odd.Value {
+
+	p.odd.Value = len(p.rounds.Value)%2 == 1
+	if p.odd.Value {
 		return p.odd.Save(ctx)
 	}
+
 	return p.odd.Clear(ctx)
 }
 
@@ -110,6 +113,7 @@ func (d *diary) Rounds(ctx context.Context) (rounds []int64, _ error) {
 		}
 		rounds = append(rounds, e.Round)
 	}
+
 	return append(slices.Compact(rounds), d.journal.State().Sum), nil
 }
 
@@ -183,6 +187,7 @@ func (t *trunk) Put(ctx context.Context, round int64) error {
 	if err, ok := grains.Receive(ctx, saved); ok {
 		return err
 	}
+
 	return fmt.Errorf("the timer of %s has not run", t.Key())
 }
 
@@ -234,18 +239,21 @@ func (e ear) Said(_ context.Context, round int64) {
 
 // listen has a new observer hear the round. Calls of observers may be lost, so it does not wait long.
 func listen(ctx context.Context, u probe.Use) error {
-	heard, room := make(ear, 1), GetRoom(u, u.Key)
+	heard := make(ear, 1)
+	room := GetRoom(u, u.Key)
 	ref, stop, err := ObserveListener(u, heard)
 	if err != nil {
 		return err
 	}
 	defer stop()
+
 	if err := room.Take(ctx, ref); err != nil {
 		return err
 	}
 	if err := room.Say(ctx, u.Round()); err != nil {
 		return err
 	}
+
 	select {
 	case <-heard:
 		return nil
@@ -266,6 +274,7 @@ func states() []probe.Feature {
 				}
 				all = append(all, n)
 			}
+
 			return all, nil
 		},
 	}, {

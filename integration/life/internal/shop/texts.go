@@ -70,10 +70,12 @@ func jot(ctx context.Context, text *variable.TextHandle, u probe.Use) error {
 	if err != nil || slices.Contains(has, u.Round()) {
 		return err
 	}
+
 	mark := 0
 	if len(has) > 0 {
 		mark = len([]rune(lineOf(has[0])))
 	}
+
 	return errors.Join(text.Splice(ctx, 0, mark, lineOf(-u.Round())), text.Append(ctx, lineOf(u.Round())))
 }
 
@@ -89,13 +91,18 @@ func inOrder(all iter.Seq[int64], err error) ([]int64, error) {
 	return slices.Collect(all), nil
 }
 
-// editAll changes each sequence of a key in one block. An insertion would count twice, so the notebook says whether it was made.
+// editAll changes each sequence of a key in one block. An insertion would count twice, so the notebook reports whether it was made.
 func editAll(ctx context.Context, u probe.Use) error {
 	return txn.Atomic(ctx, u, func(ctx context.Context) error {
-		n, notes, queue, column := u.Round(), book(u, "edit", u.Key), Queue.At(u, u.Key), Column.At(u, u.Key)
+		n := u.Round()
+		notes := book(u, "edit", u.Key)
+		queue := Queue.At(u, u.Key)
+		column := Column.At(u, u.Key)
+
 		if made, err := notes.Lines(ctx); err != nil || slices.Contains(made, Line{Round: n}) {
 			return err
 		}
+
 		marks := min(len(u.Rounds)-1, 1)
 		return errors.Join(notes.Note(ctx, n, ""), jot(ctx, Minutes.At(u, u.Key), u),
 			queue.Remove(ctx, 0, marks), queue.Insert(ctx, 0, -n), queue.Append(ctx, n),
@@ -118,12 +125,15 @@ func shownText(ctx context.Context, u probe.Use) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var text string
 	for r, failed := range data.Get(ctx, Minutes.Name, u.Key) {
-		if err = failed; err == nil {
+		err = failed
+		if err == nil {
 			err = json.Unmarshal(r.Value, &text)
 		}
 	}
+
 	return numbersIn(text), err
 }
 

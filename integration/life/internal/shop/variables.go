@@ -78,10 +78,12 @@ func spend(ctx context.Context, u probe.Use) error {
 		if u.Before() == 0 {
 			return nil
 		}
+
 		err := seats.TakeOnce(ctx, u.Once, uint64(u.Before()))
 		if errors.As(err, new(*crdt.NoRights)) {
 			u.Once = new(variable.Once)
 		}
+
 		return err
 	}, func() error { return seats.AddOnce(ctx, u.Once, uint64(u.Round())) })
 }
@@ -97,9 +99,11 @@ func positivePrices(ctx context.Context, u probe.Use) (all []int64, _ error) {
 		for _, e := range page.Items {
 			all = append(all, e.Value)
 		}
+
 		if page.Next == "" {
 			return all, err
 		}
+
 		q = q.After(page.Next)
 	}
 }
@@ -175,7 +179,8 @@ func variables() []probe.Feature {
 	}, probe.Feature{
 		Name: "Map", Want: marked,
 		Write: func(ctx context.Context, u probe.Use) error {
-			m, n := Prices.At(u, u.Key), u.Round()
+			m := Prices.At(u, u.Key)
+			n := u.Round()
 			return errors.Join(m.Set(ctx, n, n), m.Set(ctx, -n, -n), m.Remove(ctx, -u.Before()))
 		},
 		Read: func(ctx context.Context, u probe.Use) (values []int64, _ error) {
@@ -183,9 +188,11 @@ func variables() []probe.Feature {
 			if err != nil {
 				return nil, err
 			}
+
 			for _, v := range all {
 				values = append(values, v)
 			}
+
 			return probe.Sorted(slices.Values(values), nil)
 		},
 	}, probe.Feature{
@@ -219,6 +226,7 @@ func variables() []probe.Feature {
 					all = slices.AppendSeq(all, s.All())
 				}
 			})
+
 			return probe.Sorted(slices.Values(all), err)
 		},
 	}, toggled("EWFlag", Open), toggled("DWFlag", Armed)), probe.Feature{
@@ -236,6 +244,7 @@ func variables() []probe.Feature {
 					return probe.Flag(true, err)
 				}
 			}
+
 			return probe.Flag(false, nil)
 		},
 	})

@@ -42,8 +42,12 @@ func (t *till) Order(ctx context.Context, round int64) error {
 		if last, err := t.ordered.Read(ctx); err != nil || last == round {
 			return err
 		}
+
 		return errors.Join(
-			t.ordered.Update(ctx, func(last *int64) error { *last = round; return nil }),
+			t.ordered.Update(ctx, func(last *int64) error {
+				*last = round
+				return nil
+			}),
 			GetTill(t, t.Key()).Deliver(ctx, round))
 	})
 }
@@ -56,6 +60,7 @@ func (t *till) Deliver(ctx context.Context, round int64) error {
 	if last == round {
 		return ErrShut
 	}
+
 	return book(t, "delivery", t.Key()).Note(ctx, ofClient(ctx, round), grains.CallKey(ctx))
 }
 
@@ -79,9 +84,11 @@ func calls() []probe.Feature {
 			if err != nil {
 				return nil, err
 			}
+
 			u.Key += " later"
 			made, err := noted("delivery")(ctx, u)
 			made = slices.DeleteFunc(made, func(round int64) bool { return round == 0 })
+
 			return probe.One(len(made)+len(calls), err)
 		},
 		Stop: func(ctx context.Context, u probe.Use) error {
@@ -180,6 +187,7 @@ func reminders() []probe.Feature {
 					rents++
 				}
 			}
+
 			return []int64{hours, rents}, err
 		},
 	}}

@@ -110,6 +110,7 @@ func tour(ctx context.Context, u probe.Use) error {
 			return err
 		}
 	}
+
 	return run(len(u.Rounds)-1).Start(ctx, Tour{Key: u.Key, Round: u.Round()})
 }
 
@@ -131,10 +132,12 @@ func rationed(ctx context.Context, u probe.Use) ([]int64, error) {
 	rounds, err := noted("ration")(ctx, u)
 	for i := 1; i < len(u.Rounds) && err == nil; i++ {
 		var status txn.Status
-		if status, err = Ration.At(u, fmt.Sprint(u.Key, " ", i)).Status(ctx); status.Queued {
+		status, err = Ration.At(u, fmt.Sprint(u.Key, " ", i)).Status(ctx)
+		if status.Queued {
 			rounds = append(rounds, u.Rounds[i])
 		}
 	}
+
 	return rounds, err
 }
 

@@ -56,7 +56,11 @@ func (t *tab) Order(ctx context.Context, item Item) (Bill, error) {
 		if err != nil {
 			return after, err
 		}
-		return after, t.note.Update(ctx, func(n *Note) error { n.Item = item.Name; return nil })
+
+		return after, t.note.Update(ctx, func(n *Note) error {
+			n.Item = item.Name
+			return nil
+		})
 	})
 }
 

@@ -54,10 +54,14 @@ type tab struct {
 
 func (t *tab) Order(ctx context.Context, item Item) (Bill, error) {
 	return txn.AtomicValue(ctx, t, func(ctx context.Context) (Bill, error) {
-		err := t.note.Update(ctx, func(n *Note) error { *n = Note{item.Name, item.Table}; return nil })
+		err := t.note.Update(ctx, func(n *Note) error {
+			*n = Note{item.Name, item.Table}
+			return nil
+		})
 		if err != nil {
 			return Bill{}, err
 		}
+
 		return t.change(ctx, func(b *Bill) {
 			b.Items++
 			b.Sum += item.Price
@@ -84,6 +88,7 @@ func (t *tab) change(ctx context.Context, how func(*Bill)) (Bill, error) {
 			after = *b
 			return nil
 		})
+
 		return after, err
 	})
 }

@@ -119,6 +119,7 @@ func (a *account) Append(ctx context.Context, id, padding int64) (int64, error) 
 			*b = Book{Size: b.Size + 1, IDs: append(b.IDs, id), Padding: bytes.Repeat([]byte{byte(id)}, int(padding))}
 			return nil
 		})
+
 		return position, err
 	})
 }
@@ -155,9 +156,11 @@ func (t Transaction) Perform(ctx context.Context, c grains.Caller) (r Receipt, e
 			return r, err
 		}
 	}
+
 	if t.Decline {
 		return r, ErrDeclined
 	}
+
 	return r, nil
 }
 
@@ -167,27 +170,33 @@ func (t Transaction) step(ctx context.Context, c grains.Caller, s Step, r *Recei
 		r.Reads = append(r.Reads, book)
 		return err
 	}
+
 	position, err := keeperOf(c, s.Key).Append(ctx, t.ID, t.Padding)
 	if err != nil || s.Key != t.Steps[0].Key {
 		return err
 	}
+
 	r.Position = position
 	if t.Validate {
-		if r.Sold, err = Sold.At(c, s.Key).Value(txn.Validate(ctx)); err != nil {
+		r.Sold, err = Sold.At(c, s.Key).Value(txn.Validate(ctx))
+		if err != nil {
 			return err
 		}
 	}
+
 	if t.Sale {
 		if err := t.sell(ctx, c, s.Key, position); err != nil {
 			return err
 		}
 	}
+
 	if !t.Deferred {
 		return nil
 	}
 	if err := GetPost(c, t.ID%3).Send(ctx, t.ID); err != nil {
 		return err
 	}
+
 	return SetPostRing(ctx, GetPost(c, t.ID), grains.In(2*time.Second))
 }
 
@@ -198,13 +207,16 @@ func (t Transaction) sell(ctx context.Context, c grains.Caller, key string, posi
 	if err := Sales.At(c, key).Add(ctx, t.ID); err != nil {
 		return err
 	}
+
 	if t.OnOne {
 		if err := SalesOnOne.At(c, key).Add(ctx, t.ID); err != nil {
 			return err
 		}
 	}
+
 	if position%2 == 0 {
 		return Marks.At(c, key).Add(ctx, position/2)
 	}
+
 	return Marks.At(c, key).Remove(ctx, position/2)
 }

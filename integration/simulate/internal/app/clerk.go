@@ -40,6 +40,7 @@ func (c *clerk) Lists(ctx context.Context, series string) (bool, error) {
 			return err == nil, err
 		}
 	}
+
 	return false, nil
 }
 

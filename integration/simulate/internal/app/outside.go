@@ -31,12 +31,14 @@ var (
 func (e *Effect) record(id int64, key string) int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.keys == nil {
 		e.keys = map[int64][]string{}
 	}
 	if e.keys[id] == nil {
 		e.order = append(e.order, id)
 	}
+
 	e.keys[id] = append(e.keys[id], key)
 	return len(e.keys[id])
 }

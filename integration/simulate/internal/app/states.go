@@ -95,9 +95,13 @@ type ticket struct {
 func (t *ticket) Set(ctx context.Context, transactional bool, id int64) error {
 	if transactional {
 		return txn.Atomic(ctx, t, func(ctx context.Context) error {
-			return t.committed.Update(ctx, func(v *int64) error { *v = id; return nil })
+			return t.committed.Update(ctx, func(v *int64) error {
+				*v = id
+				return nil
+			})
 		})
 	}
+
 	t.saved.Value = id
 	return maybeSaved(t.saved.Save(ctx))
 }
@@ -127,7 +131,11 @@ func (p *person) Keep(ctx context.Context, secret string) error {
 		if err := Secrets.At(p, p.Key()).Add(ctx, secret); err != nil {
 			return err
 		}
-		return p.secret.Update(ctx, func(s *string) error { *s = secret; return nil })
+
+		return p.secret.Update(ctx, func(s *string) error {
+			*s = secret
+			return nil
+		})
 	})
 }
 

@@ -97,9 +97,11 @@ var (
 		if err != nil {
 			return err
 		}
+
 		for id := range all {
 			Triggered.record(id, "")
 		}
+
 		return nil
 	})
 

@@ -19,7 +19,7 @@ import (
 //  6. rights: takes from a bounded counter never exceed the additions.
 //
 // The checker recovery adds that in the end each replica has each acknowledged write. The checker errors adds that each
-// error says whether its operation may have had an effect, and the checker sessions that a read shows the write of its token.
+// error reports whether its operation may have had an effect, and the checker sessions that a read shows the write of its token.
 
 // holds reports whether the latest process of a machine has a write. Hosts keep their copies, also after Close.
 func (m *machine) holds(wr *write) (held bool) {

@@ -117,7 +117,8 @@ func (r *replica) apply(pos uint64, e *entry) {
 	result := r.ledger.Apply(pos, e.bytes)
 	if !bytes.Equal(result, e.result) || r.ledger.Hash() != e.hash {
 		results, _ := commit.DecodeResults(result)
-		r.silo.c.w.Fail("replicas", "%s applies entry %d of ledger %d differently: %+v, halted: %v", r.silo.name, pos, r.group.number, results, r.ledger.Halted())
+		r.silo.c.w.Fail("replicas", "%s applies entry %d of ledger %d differently: %+v, halted: %v",
+			r.silo.name, pos, r.group.number, results, r.ledger.Halted())
 	}
 	r.publish()
 

@@ -189,22 +189,27 @@ func (p Plan) stayWithinGuarantees() {
 		// The lost disk must not have the only replica. Silos that shut down gracefully could also leave it the only vote.
 		p.set(0, "replica-counts", "stop", "drain", "remove", "upgrade", "region-builds")
 	}
+
 	if p.On("remove") {
 		p["region-builds"] = 0 // Its deployments stop silos.
+
 		// A silo that cannot hand its writes over must not be removed. The fault lose-disk covers that case.
 		for _, name := range Faults {
 			if preventsHandover(name) {
 				p[name] = 0
 			}
 		}
+
 		p["point-ms"] = min(p["point-ms"], 300) // Longer pauses could use up the time of a handover.
 	}
+
 	if p.On("scale-down") {
 		p["region-builds"] = 0 // Its deployments wait for each silo to return.
 	}
 	if p.On("regions") && p.On("logins") { // Erasures replace the files of all silos, which outgrows the memory of a long run.
 		p["stretch"] = 1
 	}
+
 	switch {
 	case p.On("region-builds") && p.On("region-conflict"): // The links stay paused.
 		p.set(0, "forms", "logins", "revocation", "late-region")

@@ -33,10 +33,12 @@ func bill(ctx context.Context, c grains.Caller, s *Subscription) error {
 	if s.PreparedFor == round {
 		return GetLog(c, s.ID).Append(ctx, Billed, round)
 	}
+
 	s.PreparedFor = round
 	if err := GetLog(c, s.ID).Append(ctx, Prepared, round); err != nil {
 		return err
 	}
+
 	return txn.Later(time.Now().Add(100 * time.Millisecond))
 }
 

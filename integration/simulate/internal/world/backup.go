@@ -22,6 +22,7 @@ func (w *world) backUp() {
 	if earlier := w.backups.all(); len(earlier) > 0 && oneIn(2) {
 		options.Base = pick(earlier...).dir
 	}
+
 	err := w.within(b.dir, 40*time.Second, func(ctx context.Context) error {
 		taken, err := w.main.admin.Backup(ctx, b.dir, options)
 		if err == nil && len(taken.Missing) > 0 {
@@ -29,6 +30,7 @@ func (w *world) backUp() {
 		}
 		return err
 	})
+
 	w.note("* %s with the base %q has ended: %v", b.dir, options.Base, err)
 	if err == nil {
 		w.backups.add(b)
@@ -41,6 +43,7 @@ func (w *world) checkBackup(running []workload) {
 	if len(all) == 0 {
 		return
 	}
+
 	b := pick(all[len(all)-1], pick(all...))
 	w.note("=== %s is restored", b.dir)
 	w.count("a backup is restored")
@@ -50,16 +53,19 @@ func (w *world) checkBackup(running []workload) {
 		Grains: w.kinds(nil, w.plan.On("upgrade"), w.clientBuild()), DataDir: "restored", Network: silo.NewNetwork(), MemoryLimit: -1,
 		Files: bucketClient{w, &place{}}, Streams: w.main.events, Accounts: w.accounts(), Logger: w.logger("restored"),
 	}
+
 	var restored *silo.Silo
 	w.verify("backups", w.within("the restore", time.Minute, func(ctx context.Context) error {
 		restored, err = silo.Start(ctx, config)
 		return err
 	}))
+
 	w.eventually("backups", func(ctx context.Context) error { return w.probe(ctx, restored) })
 	for _, load := range running {
 		if load.checkRestored != nil {
 			w.eventually("backups", func(ctx context.Context) error { return load.checkRestored(ctx, restored, b.began) })
 		}
 	}
+
 	w.verify("shutdown", w.within("the shutdown", shutdownTimeout, restored.Stop))
 }

@@ -90,6 +90,7 @@ func (b *board) begin(r route) *edit {
 	if !slices.ContainsFunc(b.edits.all(), func(e *edit) bool { return e.card == card }) {
 		kind = setCard
 	}
+
 	return b.beginEdit(kind, card, r)
 }
 
@@ -119,10 +120,12 @@ func (b *board) apply(ctx context.Context, p variable.Place, edits ...*edit) (er
 		case updateCard:
 			err = b.at(p).Update(ctx, e.card, func(c *app.Card) { b.modify(e, c) })
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -136,6 +139,7 @@ func (b *board) modify(e *edit, c *app.Card) {
 			*field = e.id
 		}
 	}
+
 	e.change.Store(&cardChange{before, *c})
 	b.w.note("#%d changes %v to %v", e.id, before, *c)
 }
@@ -162,6 +166,7 @@ func (e *edit) writes(field int) (value, replaced int64, ok bool) {
 	if c == nil {
 		return 0, 0, false
 	}
+
 	value, replaced = *fieldsOf(&c.after)[field], *fieldsOf(&c.before)[field]
 	return value, replaced, value != replaced
 }
@@ -177,7 +182,7 @@ func (e *edit) mayBelongTo(set *edit) bool {
 	return e.hasRead(set) || e.route == inTransaction && !e.precedes(set)
 }
 
-// required says whether a read must reflect an edit. It is only asked about edits that have succeeded.
+// required reports whether a read must reflect an edit. It is only asked about edits that have succeeded.
 type required func(*edit) bool
 
 func nothingRequired(*edit) bool { return false }
@@ -198,11 +203,13 @@ func (b *board) compare(got cards, mustShow required) error {
 			certain[e.card] = append(certain[e.card], e)
 		}
 	}
+
 	for id, card := range got {
 		if err := checkCard(card, possible[id], certain[id]); err != nil {
 			return fmt.Errorf("card %d of %v is %+v: %w", id, b, card, err)
 		}
 	}
+
 	for id := range certain {
 		if _, shown := got[id]; !shown {
 			if err := checkAbsence(possible[id], certain[id]); err != nil {
@@ -210,6 +217,7 @@ func (b *board) compare(got cards, mustShow required) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -229,6 +237,7 @@ func checkAbsence(possible, certain []*edit) error {
 	if set != nil && first(possible, mayWin) == nil {
 		return fmt.Errorf("no removal can have come after all Sets, such as %v", set)
 	}
+
 	return nil
 }
 
@@ -241,11 +250,13 @@ func checkCard(card app.Card, possible, certain []*edit) error {
 	if later := first(certain, func(e *edit) bool { return e.kind != updateCard && set.precedes(e) }); later != nil {
 		return fmt.Errorf("its Set came before %v", later)
 	}
+
 	for field, value := range fieldsOf(&card) {
 		if err := checkField(field, *value, set, possible, certain); err != nil {
 			return fmt.Errorf("field %d: %w", field, err)
 		}
 	}
+
 	return nil
 }
 
@@ -257,6 +268,7 @@ func checkField(field int, value int64, set *edit, possible, certain []*edit) er
 			return writes && e.hasRead(set) && (write == set || replaced == write.id || write.precedes(e))
 		})
 	}
+
 	err := errors.New("no update of its Set has written that value")
 	for _, write := range possible {
 		written, _, writes := write.writes(field)
@@ -268,5 +280,6 @@ func checkField(field int, value int64, set *edit, possible, certain []*edit) er
 			err = fmt.Errorf("it lacks %v", later)
 		}
 	}
+
 	return err
 }

@@ -33,15 +33,17 @@ func (b *bucket) get(name string) []byte {
 	return b.objects[name]
 }
 
-// has says whether any object contains a text.
+// has reports whether any object contains a text.
 func (b *bucket) has(text string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	for _, content := range b.objects {
 		if bytes.Contains(content, []byte(text)) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -49,11 +51,13 @@ func (b *bucket) has(text string) bool {
 func (b *bucket) uploads() (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	for _, content := range b.objects {
 		if len(content) == uploadSize {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -67,10 +71,12 @@ func (c bucketClient) request(ctx context.Context, effect func()) error {
 	if !backoff.Sleep(ctx, upTo(5*c.w.micros("latency-us"))) || c.of.dead.Load() {
 		return cmp.Or(ctx.Err(), errCallerCrashed)
 	}
+
 	effect()
 	if c.w.plan.On("files") && c.w.faulty.Err() == nil && oneIn(20) {
 		return syscall.ECONNRESET
 	}
+
 	return nil
 }
 
@@ -90,6 +96,7 @@ func (c bucketClient) Get(ctx context.Context, name string, offset int64) (io.Re
 	if content == nil {
 		return nil, fs.ErrNotExist
 	}
+
 	return io.NopCloser(bytes.NewReader(content[offset:])), nil
 }
 

@@ -34,7 +34,8 @@ var (
 		func(id int64) branch.Item { return branch.Item{ID: id, Stock: id} }, func(i branch.Item) int64 { return i.Stock })
 )
 
-func newBuild[I any](name string, kinds func() []grains.Kind, items variable.Var[*variable.MapHandle[int64, I]], item func(id int64) I, added func(I) int64) *build {
+func newBuild[I any](name string, kinds func() []grains.Kind,
+	items variable.Var[*variable.MapHandle[int64, I]], item func(id int64) I, added func(I) int64) *build {
 	return &build{
 		name: name, kinds: kinds,
 		setItem: func(ctx context.Context, p variable.Place, id int64) error { return items.On(p).Set(ctx, id, item(id)) },
@@ -43,10 +44,12 @@ func newBuild[I any](name string, kinds func() []grains.Kind, items variable.Var
 			if err != nil {
 				return nil, err
 			}
+
 			fields := map[int64]int64{}
 			for id, value := range all {
 				fields[id] = added(value)
 			}
+
 			return fields, nil
 		},
 	}
@@ -81,6 +84,7 @@ func (w *world) clientBuild() *build {
 	case w.inRegions("region-builds"):
 		return secondBuild
 	}
+
 	return nil
 }
 
@@ -119,6 +123,7 @@ func (n *node) refusesDeployment(p *process, err error) bool {
 	default:
 		return false
 	}
+
 	return true
 }
 
@@ -127,11 +132,13 @@ func (s *site) rollOut(ctx context.Context) error {
 	if err := s.allServe(ctx); err != nil {
 		return err
 	}
+
 	for _, n := range s.nodes() {
 		if p := n.serving.Load(); p == nil || p.build != s.build.Load() {
 			n.tell(order{how: gracefully, timeout: shutdownTimeout})
 			return fmt.Errorf("%s has yet to restart", n.addr)
 		}
 	}
+
 	return nil
 }

@@ -71,7 +71,15 @@ func TestTwoTransactionsMustNotBeMixed(t *testing.T) {
 	f := &form{}
 	f.saves.add(save{ended(1, 4, succeeded), []int{0, 1, 2}})
 	f.saves.add(save{ended(2, 5, succeeded), []int{3, 2, 1}})
-	for value, allowed := range map[formValue]bool{{}: true, {1, 1, 1}: true, {1, 1, 1, 2}: true, {1, 2, 2, 2}: true, {1, 1, 2, 2}: false, {1, 2, 1, 2}: false} {
+
+	for value, allowed := range map[formValue]bool{
+		{}:           true,
+		{1, 1, 1}:    true,
+		{1, 1, 1, 2}: true,
+		{1, 2, 2, 2}: true,
+		{1, 1, 2, 2}: false,
+		{1, 2, 1, 2}: false,
+	} {
 		require.Equal(t, allowed, f.checkUnmixed(value) == nil, "%v", value)
 	}
 }
@@ -96,11 +104,15 @@ func TestALoginIsComparedWithTheAccountsOfItsPerson(t *testing.T) {
 		"the refusal of a sign-in during it":         {30, 25, true, "", refusal, true},
 		"no answer":                                  {10, 25, true, "", grains.ErrNotExecuted, true},
 	} {
-		p, a := &person{}, &account{principal: "old", erasingAt: 5, erasedAt: c.erasedAt}
-		if p.accounts.add(a); c.second {
+		p := &person{}
+		a := &account{principal: "old", erasingAt: 5, erasedAt: c.erasedAt}
+		p.accounts.add(a)
+
+		if c.second {
 			a = &account{signedInAt: 20, erasingAt: never, erasedAt: never}
 			p.accounts.add(a)
 		}
+
 		require.Equal(t, c.allowed, p.judge(a, c.began, c.principal, c.err) == nil, name)
 	}
 }

@@ -73,10 +73,12 @@ func (w *world) newMap(key string) *collection {
 			if oneIn(2) {
 				return queryRows(ctx, p, key)
 			}
+
 			all, err := app.Rows.At(p, key).All(ctx)
 			if err != nil {
 				return nil, err
 			}
+
 			return slices.Sorted(maps.Values(maps.Collect(all))), nil
 		},
 	}
@@ -106,10 +108,12 @@ func (w *world) newText(key string) *collection {
 			if err != nil {
 				return err
 			}
+
 			err = fmt.Errorf("the editor does not show the word yet: %w", app.ErrDeclined)
 			if at := strings.Index(editor.Value(), word(id)); at >= 0 {
 				err = editor.Splice(at, len(word(id)), "")
 			}
+
 			return errors.Join(err, editor.Close())
 		},
 		read: func(ctx context.Context, p variable.Place) (ids []int64, _ error) {
@@ -119,6 +123,7 @@ func (w *world) newText(key string) *collection {
 				w.verify("convergence", malformed)
 				ids = append(ids, id)
 			}
+
 			return ids, err
 		},
 	}
@@ -139,9 +144,11 @@ func (c *collection) addInEach(checker string, sites ...*site) {
 			if err != nil {
 				return err
 			}
+
 			o := c.beginAdd("after the faults", variable.Majority).added
 			err = c.add(ctx, at.Caller, o.id)
 			c.w.finish(o, at.name, err)
+
 			return err
 		})
 	}
@@ -153,7 +160,7 @@ func (c *collection) beginRemove(e *element) *operation {
 	return o
 }
 
-// visible says whether a read must show a write of an element. It is only asked about writes that the read lacks.
+// visible reports whether a read must show a write of an element. It is only asked about writes that the read lacks.
 type visible func(e *element, write *operation) bool
 
 // acknowledgedBefore demands all writes that were acknowledged before a tick, unless a lost disk may have taken them along.
@@ -169,8 +176,10 @@ func (w *world) acknowledgedBefore(tick int64) visible {
 func (c *collection) compare(got []int64, mustShow visible) error {
 	known := 0
 	for _, e := range c.elements.all() {
-		times, removed := occurrences(got, e.added.id), e.removed.Load()
+		times := occurrences(got, e.added.id)
+		removed := e.removed.Load()
 		known += times
+
 		switch {
 		case times > 1, times > 0 && e.added.outcome() == failed:
 			return fmt.Errorf("it shows %d effects of %v", times, e.added)
@@ -180,25 +189,31 @@ func (c *collection) compare(got []int64, mustShow visible) error {
 			return fmt.Errorf("it still shows %v, after %v", e.added, removed)
 		}
 	}
+
 	if known < len(got) {
 		return fmt.Errorf("%s has elements that nobody has added: %v", c.name, got)
 	}
+
 	return nil
 }
 
 // awaitConvergence waits until all places of the sites show the same right value, and returns it.
 func (c *collection) awaitConvergence(checker string, sites ...*site) (final []int64) {
 	c.w.eventually(checker, func(ctx context.Context) (err error) {
-		if final, err = c.read(ctx, c.w.main.client); err != nil {
+		final, err = c.read(ctx, c.w.main.client)
+		if err != nil {
 			return err
 		}
+
 		for _, s := range sites {
 			if err := s.atEachPlace(ctx, func(ctx context.Context, at grains.Caller) error { return c.expect(ctx, at, final) }); err != nil {
 				return err
 			}
 		}
+
 		return c.compare(final, c.w.acknowledgedBefore(never))
 	})
+
 	return final
 }
 
@@ -222,6 +237,7 @@ func checkCollections(all ...*collection) stateCheck {
 				return err
 			}
 		}
+
 		return nil
 	}
 }

@@ -25,12 +25,15 @@ const dataDir = "data"
 
 // config returns the settings of a new process, as the plan has them.
 func (n *node) config(p *process) silo.Config {
-	w, s := n.w, n.site
+	w := n.w
+	s := n.site
+
 	journal := register.InMemory(int64(n.index), w.tick(), func(t register.Turn) {
 		if !p.dead.Load() {
 			w.turns.add(t)
 		}
 	})
+
 	c := silo.Config{
 		Grains: w.kinds(journal, n.upgraded.Load(), p.build), Logger: n.logger(p), MemoryLimit: -1,
 		Network: s.network.Network, Advertise: n.addr, Join: s.addrs(s.size), Disk: n.disk.Load(), DataDir: dataDir,
@@ -48,6 +51,7 @@ func (n *node) config(p *process) silo.Config {
 
 		FixedPlacement: rand.IntN(100) < w.plan.Value("fixed-percent"),
 	}
+
 	if strikesAtCalls(w.plan) {
 		c.Incoming = []grains.Interceptor{n.interceptor(p)}
 	}
@@ -60,12 +64,15 @@ func (n *node) config(p *process) silo.Config {
 	if c.Ledgers > 0 {
 		c.LedgerReplicas = w.plan.Value("ledger-replicas")
 	}
+
 	if zones := w.plan.Value("zones"); zones > 0 {
-		c.Zone, c.DistantZones = fmt.Sprint("zone-", n.index%zones), w.plan.On("distant-zones")
+		c.Zone = fmt.Sprint("zone-", n.index%zones)
+		c.DistantZones = w.plan.On("distant-zones")
 		if w.plan.On("leader-zone") {
 			c.LeaderZone = "zone-1"
 		}
 	}
+
 	if w.plan.On("regions") {
 		c.Region = s.region(p)
 	}
@@ -78,6 +85,7 @@ func (n *node) config(p *process) silo.Config {
 	if w.inRegions("revocation") || w.plan.On("holds") {
 		c.AuthorizeRead = authorizeRead
 	}
+
 	return c
 }
 
@@ -98,13 +106,16 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 		case k.Name() == "app.Subscriber":
 			return !w.plan.On("messages")
 		}
+
 		return k.Node() != nil && k.Variable() == nil && !w.plan.On("views")
 	})
+
 	if rand.IntN(100) >= w.plan.Value("placed-percent") || w.plan.On("following") {
 		for i, k := range all {
 			all[i] = wire.Spread(k)
 		}
 	}
+
 	all = slices.Concat(all, register.Grains(journal), tally.Grains())
 	if w.inRegions("logins") {
 		all = append(all, login.Grains()...)
@@ -127,12 +138,14 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 	if catalog != nil {
 		all = append(all, catalog.kinds()...)
 	}
+
 	switch {
 	case upgraded:
 		return append(all, club2.Grains()...)
 	case w.plan.On("upgrade"):
 		return append(all, club1.Grains()...)
 	}
+
 	return all
 }
 

@@ -26,6 +26,7 @@ import (
 func (w *world) watchSet(c *collection, set *variable.SetHandle[int64]) (check func(final []int64)) {
 	var shown atomic.Pointer[[]int64]
 	shown.Store(new([]int64))
+
 	go func() {
 		present, everShown := map[int64]bool{}, map[int64]bool{}
 		for cursor := new(variable.Cursor); backoff.Sleep(w.alive, 300*time.Millisecond); {
@@ -33,21 +34,25 @@ func (w *world) watchSet(c *collection, set *variable.SetHandle[int64]) (check f
 				if err != nil {
 					break
 				}
+
 				for _, id := range change.Removed {
 					delete(present, id)
 				}
+
 				for _, id := range change.Added {
 					if everShown[id] {
 						w.fail("watches", "a watch of %s shows the addition of %d twice", c.name, id)
 					}
 					present[id], everShown[id] = true, true
 				}
+
 				ids := slices.Sorted(maps.Keys(present))
 				w.verify("watches", c.compare(ids, func(_ *element, write *operation) bool { return everShown[write.id] && !w.mayBeLost(write) }))
 				shown.Store(&ids)
 			}
 		}
 	}()
+
 	return func(final []int64) {
 		w.eventually("watches", func(context.Context) error {
 			return c.compareWatch(*shown.Load(), final)
@@ -100,6 +105,7 @@ func (w *world) watchQuery(c *collection, key string) (check func(final []int64)
 		w.watchNewest(c, key, 1, 2*time.Second, forever),
 		w.watchNewest(c, key, 3, 0, 3*time.Second),
 	}
+
 	return func(final []int64) {
 		for _, check := range checks {
 			check(final)
@@ -118,18 +124,22 @@ func (w *world) watchNewest(c *collection, key string, size int, pause, restart 
 				if err != nil {
 					break
 				}
-				if shown.Store(&page); !backoff.Sleep(w.alive, pause) || time.Since(began) > restart {
+
+				shown.Store(&page)
+				if !backoff.Sleep(w.alive, pause) || time.Since(began) > restart {
 					break
 				}
 			}
 		}
 	}()
+
 	return func(final []int64) {
 		w.eventually("queries", func(context.Context) error {
 			page := shown.Load()
 			if page == nil {
 				return errors.New("the live query has yielded no page")
 			}
+
 			var got []int64
 			for _, row := range slices.Backward(page.Items) {
 				got = append(got, row.Value)
@@ -145,6 +155,7 @@ func (w *world) keepReading(views ...flow.Node[app.Size]) {
 	if !w.plan.On("views") {
 		return
 	}
+
 	w.repeat(1, time.Second, func() {
 		w.do(w.begin("read-view"), func(ctx context.Context, c grains.Caller) error {
 			_, err := dataflow.On(c, pick(views...)).Len(ctx)
@@ -157,6 +168,7 @@ func (w *world) checkView(view flow.Node[app.Size], source books) {
 	if !w.plan.On("views") {
 		return
 	}
+
 	w.everywhere("views", func(ctx context.Context, c grains.Caller) error {
 		all, err := dataflow.On(c, view).All(ctx)
 		if err != nil {
@@ -174,6 +186,7 @@ func expectSizes(name string, rows []app.Size, source books) error {
 			return fmt.Errorf("%s has the rows %v for %s, which has %d elements", name, got, key, len(ids))
 		}
 	}
+
 	return nil
 }
 

@@ -19,7 +19,9 @@ import (
 
 // mount gives the next process of a node its disk.
 func (n *node) mount(d *silo.Disk) {
-	longestSync, crashes, damaged := n.w.micros("sync-us"), n.w.plan.On("crash-at-file"), n.damaged
+	longestSync := n.w.micros("sync-us")
+	crashes := n.w.plan.On("crash-at-file")
+	damaged := n.damaged
 	d.Intercept(func(op disk.Ops, name string) error {
 		switch {
 		case op == disk.Syncs:
@@ -33,8 +35,10 @@ func (n *node) mount(d *silo.Disk) {
 			n.writeFailed.Store(true)
 			return &fs.PathError{Op: "write", Path: name, Err: syscall.ENOSPC}
 		}
+
 		return nil
 	})
+
 	n.disk.Store(d)
 }
 
@@ -47,9 +51,11 @@ func (n *node) mayCrashAt(name string) {
 	if n.serving.Load() != nil { // A silo that serves makes far fewer files than one that starts.
 		odds = 10
 	}
+
 	if !oneIn(odds) || n.w.faulty.Err() != nil || n.fileCrashes.Add(1) > mostFileCrashes {
 		return
 	}
+
 	if n.tell(order{how: byCrash, downtime: upTo(time.Second)}) {
 		n.w.note("* %s loses power at the file %s", n.addr, name)
 		n.w.count("fault crash-at-file")
@@ -63,11 +69,14 @@ func (n *node) damageDisk() {
 	if err != nil {
 		panic(err)
 	}
+
 	n.w.note("* %s has a flipped bit in %s", n.addr, where)
+
 	// The manual says that the silo may discard the last writes before a power failure if they are corrupted.
 	if path.Ext(where) == ".log" && strings.Contains(where, path.Join(dataDir, "variables")) {
 		noteDiskLoss(n.w)
 	}
+
 	n.damaged = true
 	n.mount(d)
 }
@@ -80,6 +89,7 @@ func (n *node) replaceDisk(delay time.Duration) {
 	n.mount(silo.NewDisk())
 	n.w.hold(delay)
 	n.remove()
+
 	n.w.eventually("removal", func(ctx context.Context) error {
 		err := n.site.admin.ReturnRights(ctx, n.store)
 		if n.joining && errors.Is(err, cluster.ErrUnknownSilo) { // it never had any
@@ -142,7 +152,10 @@ func (f fault) endangerDisk(how ending) {
 	if f.site != f.main || f.diskAtRisk.Load() || f.site.scalesDown.Load() {
 		return
 	}
-	status, voters, store := f.status(), 0, ""
+
+	status := f.status()
+	voters := 0
+	store := ""
 	for _, s := range status.Silos {
 		if s.Log == "voter" {
 			voters++
@@ -151,6 +164,7 @@ func (f fault) endangerDisk(how ending) {
 			store = fmt.Sprint(s.ID)
 		}
 	}
+
 	if status.Healthy() && voters >= 3 && store != "" && f.faulty.Err() == nil && !f.diskAtRisk.Swap(true) {
 		f.a.store, f.a.joining = store, f.a.serving.Load() == nil
 		f.diskAtRisk.Store(f.a.tell(order{how: how, downtime: f.duration}))

@@ -99,6 +99,7 @@ func (f fault) cause(kind string) {
 		f.failures.begin()
 		defer f.failures.end()
 	}
+
 	faultKinds[kind](f)
 }
 
@@ -113,6 +114,7 @@ func (f fault) status() (status *cluster.Report) {
 	if err != nil {
 		return &cluster.Report{Problems: []string{err.Error()}}
 	}
+
 	return status
 }
 
@@ -123,11 +125,13 @@ func (f fault) leader() *node {
 	if len(status.Ledgers) > 0 && oneIn(3) {
 		addr = pick(status.Ledgers...).Leader
 	}
+
 	for _, n := range f.site.nodes() {
 		if n.addr == addr {
 			return n
 		}
 	}
+
 	return f.a
 }
 
@@ -158,9 +162,11 @@ func (f fault) remove() {
 		return
 	}
 	defer f.site.maintenance.Unlock()
+
 	if len(f.site.nodes()) < 3 || f.a.index == 0 || f.a.leaving.Load() || f.within("the status", 10*time.Second, f.site.healthy) != nil {
 		return
 	}
+
 	f.a.leaving.Store(true)
 	f.eventually("removal", func(ctx context.Context) error {
 		err := f.site.admin.Drain(ctx, f.a.addr, nil)
@@ -169,6 +175,7 @@ func (f fault) remove() {
 		}
 		return err
 	})
+
 	f.hold(upTo(3 * time.Second)) // Until its removal, a voter may remain a replica of variables.
 	f.a.remove()
 	f.count("a silo is taken away")
@@ -180,18 +187,22 @@ func (f fault) upgrade() {
 		return
 	}
 	defer f.site.maintenance.Unlock()
+
 	second := !f.a.upgraded.Load()
 	for _, n := range f.site.nodes() {
 		if n.upgraded.Swap(second) == second {
 			continue
 		}
+
 		f.note("* %s is %s", n.addr, map[bool]string{true: "upgraded", false: "rolled back"}[second])
 		n.tell(order{how: gracefully, timeout: shutdownTimeout})
+
 		for back := false; !back; back = n.serving.Load() != nil || n.retired.Load() {
 			if !f.hold(100 * time.Millisecond) {
 				return
 			}
 		}
+
 		if oneIn(6) { // The deployment is abandoned halfway.
 			return
 		}

@@ -19,6 +19,7 @@ func occurrences(ids []int64, id int64) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 

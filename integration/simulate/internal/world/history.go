@@ -46,11 +46,13 @@ const hangsAfter = time.Minute
 func (h *history) within(what string, timeout time.Duration, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	watchdog := time.AfterFunc(timeout+hangsAfter, func() {
 		print(stacks())
 		h.fail("deadlines", "%s has not returned %v after its deadline", what, hangsAfter)
 	})
 	defer watchdog.Stop()
+
 	return f(ctx)
 }
 
@@ -73,6 +75,7 @@ func (h *history) eventuallyWithin(checker string, timeout time.Duration, f func
 			}
 			return
 		}
+
 		h.note("the checker %q waits: %v", checker, err)
 		if last {
 			print(stacks())

@@ -92,6 +92,7 @@ func (n *network) cut(a, b string) (heal func()) {
 	name := pairName(a, b)
 	n.track(name, 1)
 	n.Cut(a, b)
+
 	return func() {
 		if n.track(name, -1) == 0 {
 			n.Heal(a, b)
@@ -135,6 +136,7 @@ func (f fault) cutClient() {
 		return
 	}
 	defer f.site.network.cut(f.a.addr, clientAddr)()
+
 	f.hold(f.duration)
 }
 
@@ -248,6 +250,7 @@ func (f fault) slowLink() {
 		f.site.network.slow(l, extra)
 		defer f.site.network.slow(l, -extra)
 	}
+
 	f.hold(f.duration)
 }
 
@@ -256,6 +259,7 @@ func (f fault) pause() {
 	n.track(f.a.addr, 1)
 	n.Pause(f.a.addr)
 	f.hold(f.duration)
+
 	if n.track(f.a.addr, -1) == 0 {
 		n.Resume(f.a.addr)
 	}
@@ -281,7 +285,8 @@ func (n *network) resetAll(addr string, nodes []*node) {
 func (f fault) reset() {
 	nodes := f.site.nodes()
 	for range 20 {
-		from, to := pick(pick(nodes...).addr, clientAddr), pick(nodes...).addr
+		from := pick(pick(nodes...).addr, clientAddr)
+		to := pick(nodes...).addr
 		if from != to && f.hold(upTo(50*time.Millisecond)) {
 			f.site.network.noteBreak(pairName(from, to))
 			f.site.network.Messages.Reset(from, to)

@@ -93,6 +93,7 @@ func (n *node) supervise() {
 		if n.retired.Load() || n.departs(problem) {
 			return
 		}
+
 		switch o.how {
 		case withDiskLoss:
 			n.replaceDisk(o.downtime)
@@ -114,7 +115,8 @@ func (n *node) runProcess() (order, error) {
 	defer cancelStart()
 	n.writeFailed.Store(false)
 	n.w.note("* %s starts", n.addr)
-	config, started := n.config(p), make(chan error, 1)
+	config := n.config(p)
+	started := make(chan error, 1)
 	go func() {
 		defer close(started)
 		var err error
@@ -160,6 +162,7 @@ func (n *node) awaitEnd(p *process, started <-chan error) order {
 			if err != nil {
 				return n.afterFailure(p, err)
 			}
+
 			started, failure, p.Caller = nil, p.silo.Failed(), p.silo
 			p.login = n.w.newLogin(p.silo)
 			n.w.builds.Store(p.Caller, p.build)
@@ -178,6 +181,7 @@ func (n *node) afterFailure(p *process, err error) order {
 	if !errors.Is(err, silo.ErrLeft) {
 		n.w.failures.note()
 	}
+
 	ofVariables := errors.As(err, new(*host.StoreError))
 	switch {
 	case errors.Is(err, silo.ErrLeft):
@@ -195,6 +199,7 @@ func (n *node) afterFailure(p *process, err error) order {
 	default:
 		n.w.fail("silos", "%s has failed: %v", n.addr, err)
 	}
+
 	return o
 }
 
@@ -203,11 +208,13 @@ func (n *node) strike(p *process, how ending) {
 	if how == gracefully {
 		return
 	}
+
 	if how != byDiskError {
 		p.dead.Store(true)
 		p.disconnect()
 		n.site.network.Kill(n.addr)
 	}
+
 	n.mount(n.disk.Load().CutPower(pick(0, 0, 50, 100), rand.Uint64()))
 	if how == byDiskError {
 		time.Sleep(upTo(time.Second))

@@ -70,10 +70,12 @@ func (o *operation) String() string {
 	if a == nil {
 		return fmt.Sprintf("#%d %s (running)", o.id, o.what)
 	}
+
 	text := fmt.Sprintf("#%d..%d %s at %s %s", o.id, a.tick, o.what, a.place, a.outcome)
 	if a.err != nil {
 		text += ": " + a.err.Error()
 	}
+
 	return text
 }
 
@@ -91,11 +93,13 @@ func isLatest(writes []*operation, id, readAt int64) error {
 	if id != 0 && (i < 0 || writes[i].outcome() == failed) {
 		return fmt.Errorf("the value is %d, which nobody has written", id)
 	}
+
 	for _, later := range writes {
 		if later.succeededBefore(readAt) && (id == 0 || writes[i].succeededBefore(later.id)) {
 			return fmt.Errorf("the value is %d after %v", id, later)
 		}
 	}
+
 	return nil
 }
 
@@ -111,6 +115,7 @@ func outcomeOf(err error) outcome {
 		errors.Is(err, variable.ErrNoRecord), errors.As(err, new(*variable.NotEverywhere)):
 		return failed
 	}
+
 	return unknown
 }
 
@@ -148,12 +153,14 @@ func (w *world) attempt(at *place, o *operation, r request) error {
 	if w.plan.On("short-deadlines") && oneIn(4) {
 		timeout = upTo(pick(2*time.Millisecond, 40*time.Millisecond))
 	}
+
 	deadline := time.Now().Add(timeout)
 	err := w.within(o.String(), timeout, func(ctx context.Context) error { return r(ctx, at.Caller) })
 	allowed := lateBy + stalledWithin(w.stalls.all(), at.name, deadline) // A call at a silo may wait for that silo's disk.
 	if o.needsTurn && at.Caller != grains.Caller(w.main.client) {
 		allowed += max(longestTimeout, o.longestTurn)
 	}
+
 	switch late := time.Since(deadline); {
 	case at.dead.Load():
 		return errCallerCrashed
@@ -162,6 +169,7 @@ func (w *world) attempt(at *place, o *operation, r request) error {
 	case late > allowed:
 		w.fail("deadlines", "%v at %s returned %v after its deadline: %v", o, at.name, late, err)
 	}
+
 	return err
 }
 

@@ -57,22 +57,27 @@ func (w *world) checkPermanentFault() {
 	if chosen := w.plan.Chosen(kinds); len(chosen) > 0 {
 		kinds = chosen // so that --set can steer this fault too
 	}
+
 	kind := pick(kinds...)
 	allLinks := kind == "one-way" && !oneIn(3)
 	mustGoOn := (allLinks || slices.Contains(faultsOfOneSilo, kind)) && len(w.main.nodes()) >= 3
 	if mustGoOn {
 		w.eventually("recovery", w.main.healthy) // A healthy status promises that each log can do without one silo.
 	}
+
 	w.note("=== a fault that does not heal")
 	lasting, heal := context.WithCancel(context.Background())
 	defer w.work.Wait()
 	defer heal()
+
 	f := w.newFault(lasting, w.main, reportWithin+4*timeout)
 	f.a = pick(f.a, f.leader())
 	f.allLinks = allLinks
+
 	for f.b == f.a && len(w.main.nodes()) > 1 {
 		f.b = pick(w.main.nodes()...)
 	}
+
 	w.work.Go(func() { f.cause(kind) })
 	time.Sleep(reportWithin)
 	if mustGoOn {
@@ -95,18 +100,22 @@ func (w *world) checkPermanentFault() {
 			}
 		})
 	}
+
 	probing.Wait()
 	if len(failures.all()) == 0 && successes.Load() > 0 {
 		w.count("work goes on under a permanent fault")
 		return
 	}
+
 	status := f.status()
 	if status.Healthy() {
 		status = before
 	}
 	if status.Healthy() || len(status.Silos) == 0 && len(w.main.nodes()) > 1 {
-		w.fail("status", "%d probes have succeeded, and the status has the problems %q. Probes have failed with %v", successes.Load(), status.Problems, failures.all())
+		w.fail("status", "%d probes have succeeded, and the status has the problems %q. Probes have failed with %v",
+			successes.Load(), status.Problems, failures.all())
 	}
+
 	w.note("the status says: %q", status.Problems)
 	w.count("the status shows a permanent fault")
 }

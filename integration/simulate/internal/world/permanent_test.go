@@ -14,6 +14,7 @@ import (
 // Tunings belong to the process, so this test is not parallel.
 func TestOnlyAFaultThatHealsMakesALinkSlowerThanTheTimeoutForALeader(t *testing.T) {
 	defer func() { require.NoError(t, tuning.Set("")) }()
+
 	tooShort := map[int]int{}
 	for permanent := range 2 {
 		for seed := range uint64(50) {
@@ -24,6 +25,7 @@ func TestOnlyAFaultThatHealsMakesALinkSlowerThanTheTimeoutForALeader(t *testing.
 			}
 		}
 	}
+
 	require.Positive(t, tooShort[0])
 	require.Zero(t, tooShort[1])
 }

@@ -35,17 +35,21 @@ func (w *world) addRegions() {
 	if oneIn(2) {
 		w.sites = append(w.sites, w.newSite("c", 1))
 	}
+
 	w.regions = slices.Clone(w.sites)
 	if w.plan.On("late-region") {
 		w.late = w.newSite("d", pick(1, 1, 3))
 		w.regions = append(w.regions, w.late)
 	}
+
 	if w.plan.On("logins") {
 		w.provider = w.newProvider()
 	}
+
 	if w.plan.On("region-builds") {
 		for _, s := range w.sites {
-			if s.setBuild(firstBuild); s.newerBuild() == secondBuild && oneIn(2) { // A conflict begins after the regions have met.
+			s.setBuild(firstBuild)
+			if s.newerBuild() == secondBuild && oneIn(2) { // A conflict begins after the regions have met.
 				s.setBuild(secondBuild)
 			}
 		}
@@ -64,6 +68,7 @@ func (s *site) links(ctx context.Context) ([]cluster.LinkReport, error) {
 	if status.Region == nil {
 		return nil, fmt.Errorf("the status of %s shows no links", s.name)
 	}
+
 	return status.Region.Links, nil
 }
 
@@ -77,18 +82,22 @@ func (w *world) awaitLinks() {
 					return fmt.Errorf("in %s, the link from %s is %s: %s", s.name, l.Region, l.State, l.Problem)
 				}
 			}
+
 			return err
 		})
 	}
+
 	time.Sleep(3 * time.Second) // Revocations travel from about two seconds after the first contact.
 }
 
 // region returns the setting that links a process with the other sites.
 func (s *site) region(p *process) *silo.Region {
-	addresses, byHost := map[string]string{}, map[string]*site{}
+	addresses := map[string]string{}
+	byHost := map[string]*site{}
 	for _, other := range s.w.regions {
 		addresses[other.name], byHost[other.name+":443"] = "https://"+other.name, other
 	}
+
 	dial := func(_ context.Context, _, addr string) (net.Conn, error) { return s.dialRegion(p, byHost[addr]) }
 	return &silo.Region{
 		Name: s.name, Addresses: addresses, Secrets: []string{"the secret of all simulated regions"},
@@ -102,15 +111,18 @@ func (s *site) dialRegion(from *process, to *site) (net.Conn, error) {
 	if cutOff := links.cutOff.Load(); cutOff == s || cutOff == to || len(silos) == 0 || from.connected.Err() != nil {
 		return nil, syscall.ECONNREFUSED
 	}
+
 	target := pick(silos...)
 	near, far := net.Pipe()
 	links.conns.add(near)
 	context.AfterFunc(from.connected, func() { near.Close() })
 	context.AfterFunc(target.connected, func() { far.Close() })
+
 	// Serve returns when the listener has no second connection, and the first goes on.
 	if err := http.Serve(&oneConnection{conn: slowConn{far, s.w.millis("region-ms")}}, target.silo.RegionHandler()); !errors.Is(err, net.ErrClosed) {
 		return nil, err
 	}
+
 	return near, nil
 }
 

@@ -16,6 +16,7 @@ func TestSeed(t *testing.T) {
 	if text == "" {
 		t.Skip("make simulate runs this test")
 	}
+
 	var run plan.Run
 	require.NoError(t, json.Unmarshal([]byte(text), &run))
 	Simulate(t, run)

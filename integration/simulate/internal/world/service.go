@@ -41,7 +41,9 @@ func (a *callAttempt) String() string {
 var errUnavailable = errors.New("the service is unavailable")
 
 func (s *service) Request(ctx context.Context, limitKey string) error {
-	at, try, key := time.Now(), txn.TryOf(ctx), grains.CallKey(ctx)
+	at := time.Now()
+	try := txn.TryOf(ctx)
+	key := grains.CallKey(ctx)
 	a := &callAttempt{sagaCall: sagaCall{try.Saga, try.Run, try.Round, key != try.Key}, key: key, limitKey: limitKey, from: s, at: at, began: s.w.tick()}
 	a.ended.Store(never)
 	s.w.attempts.add(a)
@@ -53,9 +55,11 @@ func (s *service) Request(ctx context.Context, limitKey string) error {
 	} else if oneIn(6) {
 		err = errUnavailable
 	}
+
 	a.succeeded.Store(err == nil)
 	a.ended.Store(s.w.tick())
 	s.w.note("#%d..%d attempt has ended: %v", a.began, a.ended.Load(), err)
+
 	return err
 }
 
@@ -77,7 +81,8 @@ func (all callAttempts) ofLimit(saga, limitKey string) callAttempts {
 
 // checkKeys demands that each call has one idempotency key, and shares it with no other.
 func (all callAttempts) checkKeys() error {
-	byCall, byKey := map[sagaCall]*callAttempt{}, map[string]*callAttempt{}
+	byCall := map[sagaCall]*callAttempt{}
+	byKey := map[string]*callAttempt{}
 	for _, a := range all {
 		if other := byCall[a.sagaCall]; other != nil && other.key != a.key {
 			return fmt.Errorf("a call has two idempotency keys: %v, and %v", other, a)
@@ -85,8 +90,11 @@ func (all callAttempts) checkKeys() error {
 		if other := byKey[a.key]; other != nil && other.sagaCall != a.sagaCall {
 			return fmt.Errorf("two calls have one idempotency key: %v, and %v", other, a)
 		}
-		byCall[a.sagaCall], byKey[a.key] = a, a
+
+		byCall[a.sagaCall] = a
+		byKey[a.key] = a
 	}
+
 	return nil
 }
 
@@ -104,6 +112,7 @@ func (all callAttempts) checkRound(round int, kept bool) error {
 	case !kept && len(calls) > 0 && !slices.ContainsFunc(undos, succeeded):
 		return fmt.Errorf("a call was not compensated: %v", calls[0])
 	}
+
 	return nil
 }
 
@@ -118,6 +127,7 @@ func (all callAttempts) checkRate(spacing, late time.Duration) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -130,14 +140,18 @@ func (all callAttempts) checkConcurrency(limit int) error {
 		later := all.where(func(b *callAttempt) bool { return b.run == a.run && b.began > a.began })
 		return len(later) == 0 || later[0].from == a.from
 	})
+
 	for _, a := range counted {
-		open, runs := counted.where(func(b *callAttempt) bool { return b.began <= a.began && a.began < b.ended.Load() }), map[string]bool{}
+		open := counted.where(func(b *callAttempt) bool { return b.began <= a.began && a.began < b.ended.Load() })
+		runs := map[string]bool{}
 		for _, b := range open {
 			runs[b.run] = true
 		}
+
 		if len(runs) > limit {
 			return fmt.Errorf("%d runs are inside an attempt at once: %v", len(runs), open)
 		}
 	}
+
 	return nil
 }

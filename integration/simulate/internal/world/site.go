@@ -80,15 +80,21 @@ func (s *site) connect(ctx context.Context) (err error) {
 	if s.client != nil {
 		return nil
 	}
+
 	config := cluster.Config{Silos: s.addrs(s.size + spareNodes), MaxMessage: s.w.plan.Value("max-message"), Logger: s.w.logger(s.name + "-client")}
 	if s.admin == nil {
-		config.Listen, config.Network = adminAddr, s.network.Messages
-		if s.admin, err = cluster.Operate(ctx, config, ""); err != nil {
+		config.Listen = adminAddr
+		config.Network = s.network.Messages
+		s.admin, err = cluster.Operate(ctx, config, "")
+		if err != nil {
 			return err
 		}
 	}
-	config.Listen, config.Grains = clientAddr, s.w.kinds(nil, false, s.w.clientBuild())
+
+	config.Listen = clientAddr
+	config.Grains = s.w.kinds(nil, false, s.w.clientBuild())
 	s.client, err = s.network.Connect(ctx, config)
+
 	return err
 }
 
@@ -101,6 +107,7 @@ func (s *site) serving() (all []*process) {
 			all = append(all, p)
 		}
 	}
+
 	return all
 }
 
@@ -135,6 +142,7 @@ func (s *site) atEachPlace(ctx context.Context, r request) error {
 			return fmt.Errorf("at %s: %w", at.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -144,6 +152,7 @@ func (s *site) allServe(context.Context) error {
 			return fmt.Errorf("%s does not serve", n.addr)
 		}
 	}
+
 	return nil
 }
 
@@ -161,6 +170,7 @@ func (s *site) shutDown() {
 			n.retired.Store(true)
 			close(n.orders)
 		}
+
 		err := errors.Join(s.client.Close(), s.admin.Close())
 		s.supervisors.Wait()
 		return err

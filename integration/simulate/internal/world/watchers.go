@@ -36,9 +36,12 @@ type httpWatcher[V comparable] struct {
 func watchByHTTP[V comparable](w *world, variable string, check func(shown map[int64]V) error) (await func(final func(map[int64]V) error)) {
 	all := []*httpWatcher[V]{{name: "prompt"}, {name: "slow", pause: time.Second}, {name: "restless", restart: 2 * time.Second}}
 	for _, h := range all {
-		h.world, h.path, h.check = w, "/variables/"+variable, check
+		h.world = w
+		h.path = "/variables/" + variable
+		h.check = check
 		go h.run()
 	}
+
 	return func(final func(map[int64]V) error) {
 		for _, h := range all {
 			w.eventually("shared-watches", func(context.Context) error {
@@ -66,7 +69,9 @@ func (h *httpWatcher[V]) watchAt(p *process) error {
 	defer near.Close()
 	defer context.AfterFunc(p.connected, func() { near.Close() })()
 	defer context.AfterFunc(h.alive, func() { near.Close() })()
+
 	api := p.silo.API(func(*http.Request) (string, error) { return h.name, nil }, silo.APIConfig{Serve: []string{"rows", "cards"}})
+
 	// Serve returns when the listener has no second connection, and the first goes on.
 	if err := http.Serve(&oneConnection{conn: far}, api); !errors.Is(err, net.ErrClosed) {
 		return err
@@ -74,29 +79,38 @@ func (h *httpWatcher[V]) watchAt(p *process) error {
 	if _, err := fmt.Fprintf(near, "GET %s HTTP/1.1\r\nHost: %s\r\nAccept: text/event-stream\r\n\r\n", h.path, p.name); err != nil {
 		return err
 	}
+
 	response, err := http.ReadResponse(bufio.NewReader(near), nil)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
 	defer near.Close() // Closing the body first would read the stream to its end.
+
 	if response.StatusCode != http.StatusOK {
 		return errors.New(response.Status)
 	}
-	lines, began, shown := bufio.NewScanner(response.Body), time.Now(), map[int64]V{}
+
+	lines := bufio.NewScanner(response.Body)
+	began := time.Now()
+	shown := map[int64]V{}
 	for lines.Buffer(nil, 16<<20); lines.Scan() && !bytes.HasPrefix(lines.Bytes(), []byte("event:")); {
 		data, isUpdate := bytes.CutPrefix(lines.Bytes(), []byte("data: "))
 		if !isUpdate {
 			continue
 		}
+
 		if err := h.update(shown, data); err != nil {
 			h.fail("shared-watches", "the %s watcher of %s at %s has got %s: %v", h.name, h.path, p.name, data, err)
 		}
+
 		h.shown.Store(new(maps.Clone(shown)))
-		if h.count("a watcher by HTTP gets an update"); !backoff.Sleep(h.alive, h.pause) || h.restart > 0 && time.Since(began) > h.restart {
+		h.count("a watcher by HTTP gets an update")
+		if !backoff.Sleep(h.alive, h.pause) || h.restart > 0 && time.Since(began) > h.restart {
 			break
 		}
 	}
+
 	return lines.Err()
 }
 
@@ -106,20 +120,24 @@ func (h *httpWatcher[V]) update(shown map[int64]V, data []byte) error {
 	if err := json.Unmarshal(data, &u); err != nil {
 		return err
 	}
+
 	if u.Value != nil {
 		clear(shown)
 	}
+
 	for _, e := range u.Removed {
 		if had, ok := shown[e.Key]; !ok || had != e.Value {
 			return fmt.Errorf("it does not show %v", e)
 		}
 		delete(shown, e.Key)
 	}
+
 	for _, e := range slices.Concat(u.Value, u.Added) {
 		if had, ok := shown[e.Key]; ok {
 			return fmt.Errorf("it still shows %v under the key of %v", had, e)
 		}
 		shown[e.Key] = e.Value
 	}
+
 	return h.check(shown)
 }

@@ -60,9 +60,11 @@ func (w *world) startWorkloads() (running []workload) {
 	for _, name := range w.plan.Chosen(plan.Workloads) {
 		running = append(running, workloads[name](w))
 	}
+
 	if w.plan.On("upgrade") {
 		running = append(running, startMigrations(w))
 	}
+
 	return running
 }
 
@@ -80,6 +82,7 @@ func combined(parts ...workload) workload {
 					err = part.checkRestored(ctx, c, readAt)
 				}
 			}
+
 			return err
 		},
 	}

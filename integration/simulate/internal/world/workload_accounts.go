@@ -40,22 +40,27 @@ func startAccounts(w *world) workload {
 		if !w.doAtSilo(w.begin("sign-up %s", u.principal), u.store) {
 			return
 		}
+
 		u.storedAt = w.tick()
 		if found, _ := searchDisks(u.secret, w.main); len(found) > 0 && w.bucket.has(u.secret) {
 			w.count("an account is found before its deletion")
 		}
+
 		if oneIn(2) && w.hold(upTo(time.Second)) {
 			u.deletion = w.begin("delete-account %s", u.principal)
 			w.doAtSilo(u.deletion, u.delete)
 		}
+
 		users.add(u)
 	})
+
 	checkAll := func(ctx context.Context, c grains.Caller, readAt int64) (err error) {
 		for _, u := range users.all() {
 			err = errors.Join(err, u.check(ctx, c, readAt))
 		}
 		return err
 	}
+
 	return workload{checkRestored: checkAll, check: func() {
 		w.awaitErasure(users.all())
 		w.eventually("accounts", func(ctx context.Context) error {
@@ -98,16 +103,20 @@ func (w *world) awaitErasure(users []*user) {
 		if err != nil {
 			return err
 		}
+
 		waiting, err := data.DeletedAccounts(ctx)
 		if err == nil && waiting.Count > 0 {
 			return fmt.Errorf("these accounts are not erased: %+v", waiting.Accounts)
 		}
+
 		return err
 	})
+
 	for _, u := range users {
 		if u.deletion == nil || u.deletion.outcome() != succeeded {
 			continue
 		}
+
 		w.eventually("erasure", func(context.Context) error { return w.checkErased(u.principal, u.secret, w.main) })
 		if w.bucket.has(u.secret) {
 			w.fail("accounts", "the bucket still has the file after %v", u.deletion)
@@ -124,6 +133,7 @@ func (u *user) check(ctx context.Context, c grains.Caller, readAt int64) error {
 	case u.deletion == nil || !u.deletion.succeededBefore(readAt):
 		return nil
 	}
+
 	state, stateErr := app.GetPerson(c, u.principal).Secret(ctx)
 	element, variableErr := u.readVariable(ctx, c)
 	content, fileErr := u.readFile(ctx, c)
@@ -133,6 +143,7 @@ func (u *user) check(ctx context.Context, c grains.Caller, readAt int64) error {
 	if got := [3]string{state, element, content}; got != want {
 		return fmt.Errorf("the grain, the variable and the file of %s have %q, and should have %q (deletion: %v)", u.principal, got, want, u.deletion)
 	}
+
 	return nil
 }
 
@@ -141,9 +152,11 @@ func (u *user) readVariable(ctx context.Context, c grains.Caller) (text string, 
 	if err != nil {
 		return "", err
 	}
+
 	for element := range all {
 		text += element
 	}
+
 	return text, nil
 }
 
@@ -156,6 +169,7 @@ func (u *user) readFile(ctx context.Context, c grains.Caller) (string, error) {
 		return "", err
 	}
 	defer reader.Close()
+
 	content, err := io.ReadAll(reader)
 	return string(content), err
 }

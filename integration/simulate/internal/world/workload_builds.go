@@ -24,23 +24,28 @@ type catalog struct {
 func startBuilds(w *world) workload {
 	c := &catalog{world: w, tags: w.newTags()}
 	c.items = &collection{w: w, name: "the items of the catalog", add: c.setItem, read: c.readItems}
+
 	for _, s := range w.sites {
 		w.repeat(1, 7*time.Second, func() { c.deploy(s) })
 	}
+
 	w.repeat(2, 500*time.Millisecond, func() {
 		at := pick(w.sites...).anyPlace()
 		o := c.items.beginAdd("with the build "+w.buildAt(at.Caller).name, variable.Majority).added
 		w.doAt(at, o, func(ctx context.Context, p grains.Caller) error { return c.setItem(ctx, p, o.id) })
 	})
+
 	w.repeat(1, 500*time.Millisecond, func() {
 		w.doAt(pick(w.sites...).anyPlace(), w.begin("read-items"), func(ctx context.Context, p grains.Caller) error {
 			_, err := c.readItems(ctx, p)
 			return err
 		})
 	})
+
 	if w.hasConflict() {
 		return workload{check: c.checkConflict}
 	}
+
 	w.repeat(1, time.Second, c.addTag)
 	return workload{check: c.checkUpgrade}
 }
@@ -52,6 +57,7 @@ func (c *catalog) deploy(s *site) {
 	} else {
 		s.setBuild(firstBuild)
 	}
+
 	for s.rollOut(c.faulty) != nil && c.hold(100*time.Millisecond) {
 	}
 }
@@ -75,6 +81,7 @@ func (c *catalog) readItems(ctx context.Context, p variable.Place) ([]int64, err
 			c.fail("schemas", "the build %s reads %d instead of %d in the added field of the item #%d", reader.name, field, want, id)
 		}
 	}
+
 	return slices.Sorted(maps.Keys(fields)), err
 }
 
@@ -84,10 +91,12 @@ func (c *catalog) addTag() {
 	if c.buildAt(at.Caller) != secondBuild {
 		return
 	}
+
 	o := c.tags.beginAdd("with the build second", variable.Majority).added
 	if !c.doAt(at, o, func(ctx context.Context, p grains.Caller) error { return c.tags.add(ctx, p, o.id) }) {
 		return
 	}
+
 	for _, s := range c.sites {
 		if !s.everSecond.Load() {
 			c.fail("schemas", "%v, although the region %s has never had that field", o, s.name)
@@ -112,6 +121,7 @@ func pausedOver(ctx context.Context, s *site, fields ...string) error {
 	if err == nil && !slices.ContainsFunc(links, explains) {
 		return fmt.Errorf("no link of %s is paused over one of the fields %v: %+v", s.name, fields, links)
 	}
+
 	return err
 }
 
@@ -126,6 +136,7 @@ func (c *catalog) awaitItemsOrPause(fields ...string) {
 			if err := pausedOver(ctx, s, fields...); err != nil {
 				return fmt.Errorf("%w, and %w", lacks, err)
 			}
+
 			c.count("a link is paused over a field")
 			return nil
 		})
@@ -137,9 +148,11 @@ func (c *catalog) awaitItemsOrPause(fields ...string) {
 func (c *catalog) checkUpgrade() {
 	c.finishDeployments()
 	c.awaitItemsOrPause("Tags", "catalog-card (field") // A build that lacks a field may know only its number.
+
 	for _, s := range c.sites {
 		s.setBuild(secondBuild)
 	}
+
 	c.finishDeployments()
 	c.tags.addInEach("schemas", c.sites...)
 	c.items.awaitConvergence("schemas", c.sites...)
@@ -152,21 +165,26 @@ func (c *catalog) checkConflict() {
 	c.finishDeployments()
 	c.awaitItemsOrPause("Cents", "Stock")
 	c.regionLinks.isolate(c.sites[len(c.sites)-1])
+
 	for _, s := range c.sites {
 		s.setBuild(s.newerBuild())
 	}
+
 	c.finishDeployments()
 	c.regionLinks.isolate(nil)
 	c.items.addInEach("schemas", c.sites...)
+
 	running := map[*build][]*site{}
 	for _, s := range c.sites {
 		running[s.build.Load()] = append(running[s.build.Load()], s)
 	}
+
 	if running[secondBuild] != nil && running[branchBuild] != nil {
 		c.count("conflicting builds run")
 		for _, s := range slices.Concat(running[secondBuild], running[branchBuild]) {
 			c.eventually("schemas", func(ctx context.Context) error { return pausedOver(ctx, s, "Cents", "Stock") })
 		}
 	}
+
 	c.awaitItemsOrPause("Cents", "Stock")
 }

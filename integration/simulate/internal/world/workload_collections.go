@@ -28,14 +28,17 @@ func startSets(w *world) workload {
 			all = append(all, w.newSet(pick(app.TagsOnOne, app.TagsOnTwo, app.TagsEverywhere), key))
 		}
 	}
+
 	w.useCollections(all)
 	w.keepReading(app.TagCounts)
 	checkWatch := w.watchSet(followed["k0"], app.Tags.At(w.main.client, "k0"))
 	return workload{checkRestored: checkCollections(all...), check: func() {
-		values, final := w.checkConvergence(all), books{}
+		values := w.checkConvergence(all)
+		final := books{}
 		for key, c := range followed {
 			final[key] = values[c]
 		}
+
 		checkWatch(final["k0"])
 		w.checkView(app.TagCounts, final)
 		w.checkProcesses(final)
@@ -91,6 +94,7 @@ func (w *world) checkConvergence(all []*collection) map[*collection][]int64 {
 		})
 		final[c] = c.awaitConvergence("convergence", w.main)
 	}
+
 	return final
 }
 
@@ -100,6 +104,7 @@ func (c *collection) writeAtLevel() {
 	added := c.w.do(e.added, func(ctx context.Context, at grains.Caller) error {
 		return c.add(variable.WithLevel(ctx, level), at, e.added.id)
 	})
+
 	// A removal at the level One might not see the addition.
 	if added && level != variable.One && oneIn(3) && c.w.hold(upTo(time.Second)) {
 		c.w.do(c.beginRemove(e), func(ctx context.Context, at grains.Caller) error {
@@ -119,6 +124,7 @@ func (c *collection) readAtLevel() {
 			if !overlap || !c.w.acknowledgedBefore(o.id)(e, write) {
 				return false
 			}
+
 			// After a failure, the level One goes on with new replicas, even if none of the earlier ones is up.
 			excused := level == variable.One && mayHaveReplacedAll(c.replicas(), e.membership, status().Silos) && c.w.failures.mayExplain(e.began)
 			return !excused
@@ -146,6 +152,7 @@ func mayHaveReplacedAll(replicas int, since *view.Table, now []cluster.SiloRepor
 			stayed++
 		}
 	}
+
 	return replicas > 0 && silos > replicas && silos-stayed >= replicas
 }
 
@@ -158,9 +165,11 @@ func (c *collection) checkRead(checker string, o *operation, with func(context.C
 	if !ok {
 		return nil
 	}
+
 	if err := c.compare(got, mustShow); err != nil {
 		c.w.fail(checker, "%v, but %v", o, err)
 	}
+
 	return got
 }
 
@@ -190,6 +199,7 @@ func (u *tokenUser) read(c *collection) {
 	if errors.Is(o.answer.Load().err, variable.ErrSessionLost) && !u.diskAtRisk.Load() {
 		u.fail("sessions", "nothing was lost, but %v", o)
 	}
+
 	for _, e := range c.elements.all() {
 		if slices.Contains(got, e.added.id) {
 			u.seen[e.added] = true

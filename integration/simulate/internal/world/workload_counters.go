@@ -23,6 +23,7 @@ func (w *world) bounds(writes []*operation, readAt int64) (least, most int64) {
 			most++
 		}
 	}
+
 	return least, most
 }
 
@@ -36,6 +37,7 @@ func (w *world) doOnce(o *operation, change func(ctx context.Context, c grains.C
 		time.Sleep(upTo(time.Second))
 		err = w.attempt(at, o, r)
 	}
+
 	w.finish(o, at.name, err)
 }
 
@@ -58,6 +60,7 @@ func startCounters(w *world) workload {
 			return app.Hits.At(c, key).AddOnce(ctx, once, 1)
 		})
 	})
+
 	var ballots list[*operation]
 	if w.hasProcesses() {
 		w.repeat(1, time.Second, func() {
@@ -68,6 +71,7 @@ func startCounters(w *world) workload {
 			})
 		})
 	}
+
 	counted := w.checkedBy("counters", func(ctx context.Context, c grains.Caller, readAt int64) error {
 		for key, writes := range hits {
 			least, most := w.bounds(writes.all(), readAt)
@@ -75,8 +79,10 @@ func startCounters(w *world) workload {
 				return cmp.Or(err, fmt.Errorf("%s is %d, and should be between %d and %d", key, n, least, most))
 			}
 		}
+
 		return nil
 	})
+
 	return workload{checkRestored: counted.checkRestored, check: func() {
 		counted.check()
 		w.everywhere("counters", func(ctx context.Context, c grains.Caller) error {
@@ -87,8 +93,10 @@ func startCounters(w *world) workload {
 					return cmp.Or(err, clientErr, fmt.Errorf("%s is %d here, and %d at the client", key, here, there))
 				}
 			}
+
 			return nil
 		})
+
 		w.awaitEffects("processes", &ballots, &app.Crossed)
 	}}
 }
@@ -136,6 +144,7 @@ func startStock(w *world) workload {
 			return app.Stock.On(c).AddOnce(ctx, once, stockBatch)
 		})
 	})
+
 	w.repeat(2, 300*time.Millisecond, func() {
 		o := w.begin("take")
 		takes.add(o)
@@ -146,11 +155,13 @@ func startStock(w *world) workload {
 				return app.Stock.On(c).TakeOnce(ctx, once, 1)
 			})
 		}
+
 		taken := takenSinceDiskLoss(w, takes.all())
 		if _, supplied := w.bounds(supplies.all(), never); taken > stockBatch*supplied {
 			w.fail("bounded-counters", "%d were taken, and at most %d supplied", taken, stockBatch*supplied)
 		}
 	})
+
 	counted := w.checkedBy("bounded-counters", func(ctx context.Context, c grains.Caller, readAt int64) error {
 		least, most := w.stockBounds(supplies.all(), takes.all(), readAt)
 		if n, err := app.Stock.On(c).Count(ctx); err != nil || int64(n) < least || int64(n) > most {
@@ -158,6 +169,7 @@ func startStock(w *world) workload {
 		}
 		return nil
 	})
+
 	return workload{checkRestored: counted.checkRestored, check: func() {
 		counted.check()
 		w.eventually("bounded-counters", func(ctx context.Context) error { // No rights are stuck.

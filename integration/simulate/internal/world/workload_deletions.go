@@ -20,18 +20,21 @@ func startDeletions(w *world) workload {
 		*operation
 		key string
 	}
+
 	var deletions list[deletion]
 	w.repeat(1, time.Second, func() {
 		key := fmt.Sprint("deleted-", w.tick())
 		write := func(ctx context.Context, c grains.Caller) error { return app.Notes.At(c, key).Add(ctx, 1) }
 		w.do(w.begin("add to notes/%s", key), write)
 		w.work.Go(func() { w.do(w.begin("add to notes/%s", key), write) })
+
 		if silos := w.main.serving(); len(silos) > 0 { // Clients may not delete.
 			o := w.begin("delete notes/%s", key)
 			deletions.add(deletion{o, key})
 			w.doAt(&pick(silos...).place, o, func(ctx context.Context, c grains.Caller) error { return app.Notes.Delete(ctx, c, key) })
 		}
 	})
+
 	return w.checkedBy("deletions", func(ctx context.Context, c grains.Caller, readAt int64) error {
 		for _, d := range deletions.all() {
 			if !d.succeededBefore(readAt) {
@@ -44,6 +47,7 @@ func startDeletions(w *world) workload {
 				return err
 			}
 		}
+
 		return nil
 	})
 }
@@ -54,6 +58,7 @@ func startErasure(w *world) workload {
 		*operation
 		key, secret string
 	}
+
 	var erasures list[erasure]
 	erase := func(ctx context.Context, key string) error {
 		data, err := w.main.admin.Data(ctx)
@@ -62,30 +67,37 @@ func startErasure(w *world) workload {
 		}
 		return err
 	}
+
 	w.repeat(1, 4*time.Second, func() {
 		key, secret := fmt.Sprint("person-", w.tick()), newSecret()
 		// A call with an unknown outcome could store the secret after the erasure.
 		if !w.do(w.begin("keep %s", key), func(ctx context.Context, c grains.Caller) error { return app.GetPerson(c, key).Keep(ctx, secret) }) {
 			return
 		}
+
 		if found, _ := searchDisks(secret, w.main); len(found) > 0 {
 			w.count("a secret is found before its erasure")
 		}
+
 		w.hold(upTo(2 * time.Second))
 		o := w.begin("erase %s", key)
 		erasures.add(erasure{o, key, secret})
+
 		if w.finish(o, "admin", w.within(o.what, 20*time.Second, func(ctx context.Context) error { return erase(ctx, key) })) {
 			w.note("the disks were searched for the secret of %s: %v", key, w.checkErased(key, secret, w.main))
 		}
 	})
+
 	isGone := func(ctx context.Context, c grains.Caller, key string) error {
 		state, err := app.GetPerson(c, key).Secret(ctx)
 		elements, lenErr := app.Secrets.At(c, key).Len(ctx)
 		if state != "" || elements > 0 {
 			w.fail("erasure", "the erased %s has the state %q and %d elements", key, state, elements)
 		}
+
 		return errors.Join(err, lenErr)
 	}
+
 	return workload{
 		check: func() {
 			for _, e := range erasures.all() {
@@ -93,6 +105,7 @@ func startErasure(w *world) workload {
 					// One silo after another rewrites its files, which takes long on slow disks.
 					w.eventuallyWithin("erasure", patience, func(ctx context.Context) error { return erase(ctx, e.key) })
 				}
+
 				w.eventually("erasure", func(context.Context) error { return w.checkErased(e.key, e.secret, w.main) })
 				w.everywhere("erasure", func(ctx context.Context, c grains.Caller) error { return isGone(ctx, c, e.key) })
 			}
@@ -103,6 +116,7 @@ func startErasure(w *world) workload {
 					err = errors.Join(err, isGone(ctx, c, e.key))
 				}
 			}
+
 			return err
 		},
 	}
@@ -117,16 +131,20 @@ func searchDisks(text string, sites ...*site) (found []string, err error) {
 	for _, s := range sites {
 		nodes = append(nodes, s.nodes()...)
 	}
+
 	for _, n := range nodes {
 		if n.leaving.Load() { // The administrator destroys the directory of a removed silo.
 			continue
 		}
+
 		names, searchErr := n.disk.Load().Search(dataDir, text)
 		for _, name := range names {
 			found = append(found, n.addr+" "+name)
 		}
+
 		err = errors.Join(err, searchErr)
 	}
+
 	return found, err
 }
 

@@ -47,6 +47,7 @@ func startDevices(w *world) workload {
 	l.shared = []*collection{w.newSet(app.Notes, deviceKey), w.newMap(deviceKey), w.newText(deviceKey)}
 	l.board = &board{w: w, family: app.Cards, key: deviceKey}
 	w.repeat(1, time.Second, func() { l.board.editAt(w.main) })
+
 	var all []*device
 	for i := range pick(2, 3) {
 		d := &device{devices: l, name: fmt.Sprint("device-", i), store: store.NewMemory()}
@@ -54,6 +55,7 @@ func startDevices(w *world) workload {
 		all = append(all, d)
 		w.repeat(1, 400*time.Millisecond, d.step)
 	}
+
 	return workload{check: func() { l.check(all) }}
 }
 
@@ -62,6 +64,7 @@ func (d *device) open() {
 	for i := range d.main.size {
 		urls = append(urls, "wss://"+d.main.addr(i))
 	}
+
 	config := edge.Config{Grains: app.Shared(), Store: d.store, Sync: strings.Join(urls, ","), Dial: d.dial, Logger: d.logger(d.name)}
 	var err error
 	d.node, err = edge.Open(context.Background(), config)
@@ -72,10 +75,12 @@ func (d *device) dial(context.Context, string) (session.Conn, error) {
 	if d.offline.Load() {
 		return nil, errors.New("the device is offline")
 	}
+
 	conn, err := d.main.dialSession(d.name)
 	if err != nil {
 		return nil, err
 	}
+
 	d.conn.Store(conn)
 	return conn, nil
 }
@@ -86,9 +91,11 @@ func (s *site) dialSession(principal string) (*deviceConn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	conn := &deviceConn{Conn: p.silo.EdgePipe(principal), to: p}
 	context.AfterFunc(p.connected, func() { conn.Close() })
 	s.w.note("* %s connects to %s", principal, p.name)
+
 	return conn, nil
 }
 
@@ -142,9 +149,11 @@ func (d *device) crash() {
 	d.note("* %s crashes", d.name)
 	var writing sync.WaitGroup
 	writing.Go(d.writeGroup)
+
 	for range rand.IntN(6) {
 		runtime.Gosched()
 	}
+
 	d.store.Crash()
 	writing.Wait()
 	wasOffline := d.offline.Load()
@@ -167,6 +176,7 @@ func (d *device) edit() {
 		d.hold(upTo(pick(0, 500*time.Millisecond)))
 		d.write(c.beginRemove(e), func(ctx context.Context) error { return c.remove(ctx, d.node, e.added.id) })
 	}
+
 	err := c.compare(d.shows(c), func(_ *element, write *operation) bool {
 		return write.outcome() == succeeded && write.answer.Load().place == d.name
 	})
@@ -193,14 +203,17 @@ func (d *device) editCards() {
 		}
 		return d.node.Group(ctx, func(ctx context.Context) error { return b.apply(ctx, d.node, edits...) })
 	}), edits...)
+
 	d.verify("records", d.within("a read on "+d.name, 3*time.Second, func(ctx context.Context) error {
 		got, err := pick(b.read, b.query)(ctx, d.node)
 		if err == nil {
 			err = b.compare(got, madeAt(d.name, d.durableBefore(never)))
 		}
+
 		if err != nil {
 			return fmt.Errorf("on %s: %w", d.name, err)
 		}
+
 		return nil
 	}))
 }
@@ -258,16 +271,19 @@ func (l *devices) check(all []*device) {
 			}
 			return errors.Join(d.holdAll(ctx), d.node.Flush(ctx))
 		})
+
 		if refused := d.node.Refused(); len(refused) > 0 {
 			l.fail("devices", "there are no rules, but a change of %s was refused: %v", d.name, refused[0])
 		}
 	}
+
 	for _, c := range append(l.shared, l.left, l.right) {
 		final := c.awaitConvergence("devices", l.main)
 		for _, d := range all {
 			l.eventually("devices", func(ctx context.Context) error { return c.expect(ctx, d.node, final) })
 		}
 	}
+
 	finalCards := l.board.awaitConvergence(l.main)
 	for _, d := range all {
 		l.eventually("records", func(ctx context.Context) error {
@@ -275,9 +291,11 @@ func (l *devices) check(all []*device) {
 			return l.board.expect(finalCards, got, err)
 		})
 	}
+
 	if left, right := all[0].shows(l.left), all[0].shows(l.right); !slices.Equal(left, right) {
 		l.fail("groups", "the groups have added %v to one set, and %v to the other", left, right)
 	}
+
 	want := int64(len(l.counts.all()))
 	for _, d := range all {
 		l.eventually("devices", func(ctx context.Context) error {
@@ -286,6 +304,7 @@ func (l *devices) check(all []*device) {
 			}
 			return nil
 		})
+
 		l.verify("shutdown", d.node.Close())
 	}
 }

@@ -32,6 +32,7 @@ func startFiles(w *world) workload {
 			pick(l.upload, l.download)(&pick(silos...).place, pick(w.keys()...))
 		}
 	})
+
 	return workload{l.check, l.checkAll}
 }
 
@@ -67,13 +68,16 @@ func (l *uploads) read(ctx context.Context, c grains.Caller, key string) (id int
 		return 0, err
 	}
 	defer reader.Close()
+
 	content, err := io.ReadAll(reader)
 	if err != nil {
 		return 0, err
 	}
+
 	if _, err := fmt.Sscan(string(content), &id); err != nil || !bytes.Equal(content, contentOf(id)) {
 		l.fail("files", "the %d bytes of %s are not one whole upload", len(content), key)
 	}
+
 	return id, nil
 }
 
@@ -85,6 +89,7 @@ func (l *uploads) checkAll(ctx context.Context, c grains.Caller, readAt int64) e
 		}
 		l.verify("files", isLatest(puts.all(), id, readAt))
 	}
+
 	return nil
 }
 
@@ -98,19 +103,23 @@ func (l *uploads) check() {
 			return errors.New("no silo serves")
 		})
 	}
+
 	atSilo(func(ctx context.Context, c grains.Caller) error { return l.checkAll(ctx, c, never) })
 	if !oneIn(4) { // The cleanup may take two minutes, which cost more CPU time than the rest of the seed.
 		return
 	}
+
 	atSilo(func(ctx context.Context, c grains.Caller) error {
 		for key := range l.puts {
 			if err := app.Uploads.At(c, key).Delete(ctx); err != nil && !errors.Is(err, files.ErrNotFound) {
 				return err
 			}
 		}
+
 		if used, err := app.Uploads.Used(ctx, c, uploadOwner); err != nil || used > 0 || l.bucket.uploads() > 0 {
 			return cmp.Or(err, fmt.Errorf("all files are deleted, but the bucket has %d, and %d bytes count as used", l.bucket.uploads(), used))
 		}
+
 		return nil
 	})
 }

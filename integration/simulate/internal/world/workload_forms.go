@@ -41,8 +41,10 @@ func startForms(w *world) workload {
 		for _, s := range append([]*site{pick(w.sites...)}, w.sites...) { // Two of the transactions share a region.
 			saving.Go(func() { w.saveForm(f, s) })
 		}
+
 		saving.Wait()
 	})
+
 	w.repeat(1, time.Second, func() {
 		if all := forms.all(); len(all) > 0 {
 			f := pick(all[max(0, len(all)-4):]...)
@@ -52,6 +54,7 @@ func startForms(w *world) workload {
 			})
 		}
 	})
+
 	return workload{check: func() {
 		for _, f := range forms.all() {
 			w.eventually("last-writer", func(ctx context.Context) error { return w.checkFinalForm(ctx, f) })
@@ -64,6 +67,7 @@ func (w *world) saveForm(f *form, s *site) {
 	fields := rand.Perm(formFields)[:pick(formFields, formFields, 2+rand.IntN(formFields-2))]
 	o := w.begin("save-form %s, fields %v", f.key, fields)
 	f.saves.add(save{o, fields})
+
 	longestPause := pick(time.Millisecond, 20*time.Millisecond)
 	w.doAt(s.anyPlace(), o, func(ctx context.Context, c grains.Caller) error {
 		return txn.Atomic(ctx, c, func(ctx context.Context) error {
@@ -73,6 +77,7 @@ func (w *world) saveForm(f *form, s *site) {
 					return err
 				}
 			}
+
 			return nil
 		})
 	})
@@ -85,6 +90,7 @@ func (f *form) set(ctx context.Context, c grains.Caller, field int, id int64) er
 	case field < formFields-1:
 		return app.FormRows.At(c, f.key).Set(ctx, int64(field), id)
 	}
+
 	return app.GlobalCards.At(c, f.key).Set(ctx, 0, app.Card{Made: id})
 }
 
@@ -99,6 +105,7 @@ func (f *form) get(ctx context.Context, c grains.Caller, field int) (id int64, e
 		card, _, err = app.GlobalCards.At(c, f.key).Get(ctx, 0)
 		id = card.Made
 	}
+
 	return id, err
 }
 
@@ -113,6 +120,7 @@ func (w *world) readForm(ctx context.Context, c grains.Caller, f *form) (formVal
 	if err == nil {
 		w.verify("last-writer", f.checkUnmixed(got))
 	}
+
 	return got, err
 }
 
@@ -129,6 +137,7 @@ func (f *form) checkUnmixed(got formValue) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -138,6 +147,7 @@ func (w *world) checkFinalForm(ctx context.Context, f *form) error {
 	if err != nil {
 		return err
 	}
+
 	for _, s := range w.sites[1:] {
 		if got, err := w.readForm(ctx, s.client, f); err != nil {
 			return err
@@ -145,6 +155,7 @@ func (w *world) checkFinalForm(ctx context.Context, f *form) error {
 			return fmt.Errorf("%s is %v in %s, and %v in %s", f.key, got, s.name, final, w.main.name)
 		}
 	}
+
 	for field, id := range final {
 		var writes []*operation
 		for _, s := range f.saves.all() {
@@ -152,9 +163,11 @@ func (w *world) checkFinalForm(ctx context.Context, f *form) error {
 				writes = append(writes, s.operation)
 			}
 		}
+
 		if err := isLatest(writes, id, never); err != nil {
 			return fmt.Errorf("field %d of %s: %w", field, f.key, err)
 		}
 	}
+
 	return nil
 }

@@ -18,8 +18,10 @@ func startActivations(w *world) workload {
 		op register.Op
 		by register.Life
 	}
+
 	var accepted list[touch]
 	anyKey := func() register.Key { return register.Key(pick(w.keys()...)) }
+
 	// These callers do not wait for their answers, so both sides of a partition keep asking.
 	w.repeat(1, 80*time.Millisecond, func() {
 		w.work.Go(func() {
@@ -34,6 +36,7 @@ func startActivations(w *world) workload {
 			}
 		})
 	})
+
 	w.repeat(1, 200*time.Millisecond, func() {
 		w.work.Go(func() {
 			key := "relay-" + anyKey()
@@ -44,6 +47,7 @@ func startActivations(w *world) workload {
 			})
 		})
 	})
+
 	w.repeat(3, 500*time.Millisecond, func() {
 		o := w.begin("raise")
 		w.do(o, func(ctx context.Context, c grains.Caller) error {
@@ -54,14 +58,17 @@ func startActivations(w *world) workload {
 			return err
 		})
 	})
+
 	return workload{check: func() {
 		taken := map[register.Op]register.Life{}
 		for _, t := range accepted.all() {
 			taken[t.op] = t.by
 		}
+
 		for _, v := range register.CheckActivations(w.turns.all(), taken, w.began.UnixNano()) {
 			w.fail("activations", "%s", v.Detail)
 		}
+
 		for _, v := range register.CheckRelays(w.turns.all()) {
 			w.fail("fencing", "%s", v.Detail)
 		}
@@ -77,12 +84,14 @@ func startStates(w *world) workload {
 			w.verify("calls", o.tookEffect(app.SaveRan.Times(o.id), readAt))
 		}
 	}
+
 	w.repeat(3, 300*time.Millisecond, func() {
 		key := pick(w.keys()...)
 		o := w.begin("save %s", key)
 		saves[key].add(o)
 		w.do(o, func(ctx context.Context, c grains.Caller) error { return app.GetDiary(c, key).Save(ctx, o.id) })
 	})
+
 	w.repeat(2, 300*time.Millisecond, func() {
 		key := pick(w.keys()...)
 		o := w.begin("read-state %s", key)
@@ -94,6 +103,7 @@ func startStates(w *world) workload {
 			compare(key, got, o.id)
 		}
 	})
+
 	return w.checkedBy("states", func(ctx context.Context, c grains.Caller, readAt int64) error {
 		for key := range saves {
 			got, err := app.GetDiary(c, key).Saved(ctx)
@@ -102,24 +112,31 @@ func startStates(w *world) workload {
 			}
 			compare(key, got, readAt)
 		}
+
 		return app.GetDiary(c, pick(w.keys()...)).Save(ctx, 0)
 	})
 }
 
 // startJournals appends batches of events, and reads them with an iterator.
 func startJournals(w *world) workload {
-	appends, keys := w.writesByKey(), []string{"k0", pick(w.keys()...)}
+	appends := w.writesByKey()
+	keys := []string{"k0", pick(w.keys()...)}
 	batchOf := func(o *operation) int { return []int{1, 3, 30}[o.id%3] }
 	read := func(ctx context.Context, c grains.Caller, key string, readAt int64) (total app.Total, _ error) {
-		times, newestBefore, newest := map[int64]int{}, map[int64]int64{}, int64(0)
+		times := map[int64]int{}
+		newestBefore := map[int64]int64{}
+		newest := int64(0)
 		for id, err := range app.GetDiary(c, key).Events(ctx) {
 			if err != nil {
 				return total, err
 			}
+
 			times[id]++
-			newestBefore[id], newest = newest, max(newest, id)
+			newestBefore[id] = newest
+			newest = max(newest, id)
 			total = total.Fold(id)
 		}
+
 		for _, o := range appends[key].all() {
 			if times[o.id]%batchOf(o) != 0 {
 				w.fail("journals", "the journal has %d of the %d events of %v", times[o.id], batchOf(o), o)
@@ -127,10 +144,13 @@ func startJournals(w *world) workload {
 			if o.succeededBefore(newestBefore[o.id]) {
 				w.fail("journals", "the journal has the later event %d before those of %v", newestBefore[o.id], o)
 			}
+
 			w.verify("journals", o.tookEffect(times[o.id]/batchOf(o), readAt))
 		}
+
 		return total, nil
 	}
+
 	w.repeat(2, 300*time.Millisecond, func() {
 		key := pick(keys...)
 		o := w.begin("append to the journal %s", key)
@@ -139,6 +159,7 @@ func startJournals(w *world) workload {
 			return app.GetDiary(c, key).Append(ctx, o.id, int64(batchOf(o)))
 		})
 	})
+
 	w.repeat(1, time.Second, func() {
 		o := w.begin("read-journal")
 		w.do(o, func(ctx context.Context, c grains.Caller) error {
@@ -146,6 +167,7 @@ func startJournals(w *world) workload {
 			return err
 		})
 	})
+
 	w.repeat(1, time.Second, func() { auditJournal(w, pick(keys...)) })
 	return w.checkedBy("journals", func(ctx context.Context, c grains.Caller, readAt int64) error {
 		for _, key := range keys {
@@ -157,6 +179,7 @@ func startJournals(w *world) workload {
 				return cmp.Or(err, fmt.Errorf("the state of %s is %v, and its events give %v", key, got, want))
 			}
 		}
+
 		return app.GetDiary(c, pick(keys...)).Append(ctx, 0, 1)
 	})
 }
@@ -192,6 +215,7 @@ func startExpiry(w *world) workload {
 					lastsUntil = began.Add(app.TicketTTL)
 				}
 			}
+
 			o := w.begin("read-ticket %s", key)
 			var got int64
 			ok := w.do(o, func(ctx context.Context, c grains.Caller) (err error) {
@@ -203,12 +227,14 @@ func startExpiry(w *world) workload {
 			}
 		})
 	}
+
 	return w.checkedBy("expiry", func(ctx context.Context, c grains.Caller, _ int64) error {
 		for i, key := range w.keys() {
 			if id, err := app.GetTicket(c, key).Get(ctx, i%2 == 0); err != nil || id != 0 {
 				return cmp.Or(err, fmt.Errorf("the value %d of %s has not expired", id, key))
 			}
 		}
+
 		return nil
 	})
 }

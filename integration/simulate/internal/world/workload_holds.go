@@ -60,10 +60,12 @@ func onlyMembersRead(ctx context.Context, r grains.Reading) error {
 	if !strings.HasPrefix(r.Principal, guestPrefix) {
 		return nil
 	}
+
 	changes, err := elementsOf(ctx, membershipOf(grains.HookOf(ctx), r.Principal))
 	if err == nil && (len(changes) == 0 || slices.Max(changes)%2 == 0) {
 		return errors.New("only members of the team read")
 	}
+
 	return err
 }
 
@@ -76,6 +78,7 @@ func startHolds(w *world) workload {
 			return c.add(variable.WithLevel(ctx, variable.Majority), at, o.id)
 		})
 	})
+
 	var guests []*guest
 	for i := range 6 {
 		g := &guest{team: t, name: fmt.Sprint(guestPrefix, i), store: store.NewMemory(), watches: i < 2}
@@ -83,19 +86,31 @@ func startHolds(w *world) workload {
 		guests = append(guests, g)
 		w.repeat(1, 600*time.Millisecond, g.step)
 	}
+
 	return workload{check: func() { t.check(guests) }}
 }
 
 func (g *guest) open() {
 	var err error
-	g.node, err = edge.Open(context.Background(), edge.Config{Grains: app.Shared(), Store: g.store, Sync: "wss://" + g.main.name, Dial: g.dial, Logger: g.logger(g.name)})
+	g.node, err = edge.Open(context.Background(), edge.Config{
+		Grains: app.Shared(),
+		Store:  g.store,
+		Sync:   "wss://" + g.main.name,
+		Dial:   g.dial,
+		Logger: g.logger(g.name),
+	})
+
 	g.verify("holds", err)
 	ctx, stop := context.WithCancel(g.alive)
 	var watching sync.WaitGroup
 	if g.watches {
 		watching.Go(func() { g.watch(ctx) })
 	}
-	g.stopWatch = func() { stop(); watching.Wait() }
+
+	g.stopWatch = func() {
+		stop()
+		watching.Wait()
+	}
 }
 
 func (g *guest) close() {
@@ -107,10 +122,12 @@ func (g *guest) dial(context.Context, string) (session.Conn, error) {
 	if g.offline.Load() {
 		return nil, errors.New("the device is offline")
 	}
+
 	conn, err := g.main.dialSession(g.name)
 	if err != nil {
 		return nil, err
 	}
+
 	g.conn.Store(conn)
 	return conn, nil
 }
@@ -123,10 +140,12 @@ func (g *guest) watch(ctx context.Context) {
 			if err != nil {
 				break
 			}
+
 			next := slices.DeleteFunc(slices.Concat(shown, change.Added), func(id int64) bool { return slices.Contains(change.Removed, id) })
 			shown = next
 			g.watched.Store(&next)
 		}
+
 		g.watched.Store(nil)
 	}
 }
@@ -148,7 +167,8 @@ func (g *guest) step() {
 		g.open()
 	case g.isMember() && oneIn(3), !g.isMember() && oneIn(2):
 		o := g.begin("change the membership of %s, for the time %d", g.name, g.changes+1)
-		if g.changing = true; g.do(o, g.commitChange) {
+		g.changing = true
+		if g.do(o, g.commitChange) {
 			g.changed()
 		}
 	case !g.isMember():
@@ -162,10 +182,13 @@ func (g *guest) commitChange(ctx context.Context, c grains.Caller) error {
 
 // changed follows a committed change. A new member calls Hold, and the silos are told to check a former one.
 func (g *guest) changed() {
-	if g.changes, g.changing = g.changes+1, false; g.isMember() {
+	g.changes = g.changes + 1
+	g.changing = false
+	if g.isMember() {
 		g.holdOnce()
 		return
 	}
+
 	g.work.Go(func() { // The guest may join again meanwhile.
 		g.note("* %s is checked again: %v", g.name, g.within("a revocation", longestTimeout, g.revoke))
 	})
@@ -179,6 +202,7 @@ func (g *guest) revoke(ctx context.Context) error {
 	if oneIn(2) {
 		return p.silo.Revoke(ctx, g.name)
 	}
+
 	return errors.Join(p.silo.Recheck(ctx, app.Notes.At(p.silo, teamKey).ID()), p.silo.Recheck(ctx, app.Rows.At(p.silo, teamKey).ID()))
 }
 
@@ -191,6 +215,7 @@ func (g *guest) holdOnce() {
 	o := g.begin("hold for %s, which is a member: %v", g.name, g.isMember())
 	err := g.within(o.what, pick(upTo(time.Millisecond), time.Second, longestTimeout), g.holdAll)
 	g.finish(o, g.name, err)
+
 	switch refused := errors.Is(err, grains.ErrDenied); {
 	case refused && g.isMember():
 		g.fail("holds", "%s has joined before %v", g.name, o)
@@ -204,21 +229,26 @@ func (g *guest) holdOnce() {
 // check requires that those who are no members are refused, and lets them join. Then all must get a last write.
 func (t *team) check(guests []*guest) {
 	for _, g := range guests {
-		if g.offline.Store(false); g.isMember() {
+		g.offline.Store(false)
+		if g.isMember() {
 			continue
 		}
+
 		if !g.changing {
 			t.eventually("holds", g.isRefused)
 		}
+
 		for !g.isMember() {
 			t.eventually("holds", func(ctx context.Context) error { return g.commitChange(ctx, t.main.client) })
 			g.changed()
 		}
 	}
+
 	t.work.Wait()
 	t.notes.addInEach("holds", t.main)
 	t.rows.addInEach("holds", t.main)
-	notes, rows := t.notes.awaitConvergence("convergence", t.main), t.rows.awaitConvergence("convergence", t.main)
+	notes := t.notes.awaitConvergence("convergence", t.main)
+	rows := t.rows.awaitConvergence("convergence", t.main)
 	for _, g := range guests {
 		t.eventually("holds", func(ctx context.Context) error { return g.shows(ctx, notes, rows) })
 		g.close()
@@ -232,6 +262,7 @@ func (g *guest) isRefused(ctx context.Context) error {
 	if err := g.holdAll(ctx); !errors.Is(err, grains.ErrDenied) {
 		return fmt.Errorf("%s is no member, and its Hold returns %v", g.name, err)
 	}
+
 	return nil
 }
 
@@ -240,6 +271,7 @@ func (g *guest) shows(ctx context.Context, notes, rows []int64) error {
 	if held := g.node.Held(); len(held) < 2 {
 		return fmt.Errorf("%s has called Hold as a member, and has only the copies %v. Its status is %+v", g.name, held, g.node.Status())
 	}
+
 	gotNotes, notesErr := g.notes.read(ctx, g.node)
 	gotRows, rowsErr := g.rows.read(ctx, g.node)
 	if err := errors.Join(notesErr, rowsErr); err != nil {
@@ -251,6 +283,7 @@ func (g *guest) shows(ctx context.Context, notes, rows []int64) error {
 	if watched := g.watched.Load(); g.watches && (watched == nil || !hasAll(*watched, notes)) {
 		return fmt.Errorf("the watch of %s shows %v, and the silos have %v", g.name, watched, notes)
 	}
+
 	return nil
 }
 

@@ -57,6 +57,7 @@ func (w *world) newLogin(s *silo.Silo) *login.Login {
 	if w.provider == nil {
 		return nil
 	}
+
 	l, err := login.New(s, login.Config{Issuer: issuer, Audience: audience, Client: w.provider.Client()})
 	w.verify("logins", err)
 	return l
@@ -69,6 +70,7 @@ func startLogins(w *world) workload {
 		people.add(p)
 		p.live()
 	})
+
 	return workload{
 		check: func() {
 			w.finishErasures(people.all())
@@ -95,23 +97,31 @@ func (p *person) live() {
 		if !p.hold(upTo(2*time.Second)) || a.principal == "" {
 			return
 		}
-		if p.visit(a, true); oneIn(3) {
+
+		p.visit(a, true)
+		if oneIn(3) {
 			return
 		}
+
 		var pages sync.WaitGroup
 		pages.Go(func() {
 			p.hold(upTo(time.Second))
 			p.visit(a, false)
 		})
-		s, o := pick(p.sites...), p.begin("erase-login %s of %s", a.principal, p.name)
+
+		s := pick(p.sites...)
+		o := p.begin("erase-login %s of %s", a.principal, p.name)
 		a.beginErasure(o.id)
 		wait := pick(time.Second, 8*time.Second)
 		erased := p.finish(o, s.name+"-admin", p.within(o.what, 20*time.Second, func(ctx context.Context) error { return s.eraseLogins(ctx, wait, a) }))
 		pages.Wait()
+
 		if erased {
 			p.note("the disks were searched for the secrets of %s: %v", a.principal, p.checkSecrets(a))
 		}
-		if p.visit(a, false); !erased && a.pending == nil || oneIn(2) || !p.hold(signInPause) {
+
+		p.visit(a, false)
+		if !erased && a.pending == nil || oneIn(2) || !p.hold(signInPause) {
 			return
 		}
 	}
@@ -127,6 +137,7 @@ func (p *person) signIn() *account {
 	a.secrets.add(name)
 	p.accounts.add(a)
 	p.note("* %s signs in for account %d", p.name, len(p.accounts.all()))
+
 	return a
 }
 
@@ -138,15 +149,18 @@ func (p *person) visit(a *account, writes bool) {
 		if err != nil || oneIn(4) {
 			continue
 		}
+
 		visits.Go(func() {
 			var principal string
 			p.doAt(&at.place, p.begin("log-in %s", p.name), func(ctx context.Context, _ grains.Caller) (err error) {
 				principal, err = p.logIn(ctx, s, at, a)
 				return err
 			})
+
 			if !writes || principal == "" {
 				return
 			}
+
 			// A write with an unknown outcome could store its secret after the erasure, so nobody searches for that.
 			secret := newSecret()
 			if p.doAt(&at.place, p.begin("write-diary of %s", principal), func(ctx context.Context, c grains.Caller) error {
@@ -156,6 +170,7 @@ func (p *person) visit(a *account, writes bool) {
 			}
 		})
 	}
+
 	visits.Wait()
 }
 
@@ -174,17 +189,22 @@ func (p *person) logIn(ctx context.Context, s *site, at *process, a *account) (s
 	if at.dead.Load() {
 		return "", errCallerCrashed
 	}
+
 	if wrong := p.judge(a, began, principal, err); wrong != nil {
 		p.fail("logins", "at %s, the login of %s from tick %d %v", at.name, p.name, began, wrong)
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if err == nil && principal != a.principal {
 		return "", fmt.Errorf("the erasure of %s has not arrived", principal)
 	}
+
 	if err == nil && s == p.main {
 		a.atMain = min(a.atMain, p.tick())
 	}
+
 	return principal, err
 }
 
@@ -193,19 +213,23 @@ func (p *person) logIn(ctx context.Context, s *site, at *process, a *account) (s
 func (p *person) judge(a *account, began int64, principal string, err error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	mayRefuse := a.erasingAt != never
 	for _, earlier := range p.accounts.all() {
 		if earlier == a {
 			break
 		}
+
 		switch isEarlier := err == nil && principal == earlier.principal; {
 		case isEarlier && earlier.erasedAt < began:
 			return fmt.Errorf("returns the erased principal %s", principal)
 		case isEarlier:
 			return nil
 		}
+
 		mayRefuse = mayRefuse || earlier.erasedAt > a.signedInAt
 	}
+
 	switch {
 	case isRefusal(err) && !mayRefuse:
 		return fmt.Errorf("is refused: %w", err)
@@ -216,6 +240,7 @@ func (p *person) judge(a *account, began int64, principal string, err error) err
 	case a.principal != "" && a.principal != principal:
 		return fmt.Errorf("returns %s, and an earlier one has returned %s", principal, a.principal)
 	}
+
 	a.principal = principal
 	return nil
 }
@@ -234,10 +259,12 @@ func (s *site) eraseLogins(ctx context.Context, wait time.Duration, accounts ...
 	for _, a := range accounts {
 		keys = append(keys, a.keys...)
 	}
+
 	data, err := s.admin.Data(ctx)
 	if err != nil {
 		return err
 	}
+
 	result, err := data.Erase(ctx, keys, cluster.EraseOptions{Wait: wait})
 	for _, a := range accounts {
 		a.mu.Lock()
@@ -248,6 +275,7 @@ func (s *site) eraseLogins(ctx context.Context, wait time.Duration, accounts ...
 		}
 		a.mu.Unlock()
 	}
+
 	return err
 }
 
@@ -257,9 +285,11 @@ func (p *person) checkSecrets(a *account) (err error) {
 	if len(a.keys) == 1 { // The diary was not erased.
 		secrets = secrets[:1]
 	}
+
 	for _, secret := range secrets {
 		err = errors.Join(err, p.checkErased(a.principal, secret, p.sites...))
 	}
+
 	return err
 }
 
@@ -280,6 +310,7 @@ func (w *world) finishErasures(people []*person) {
 			}
 		}
 	}
+
 	if len(repeated) > 0 {
 		w.eventuallyWithin("erasure", patience, func(ctx context.Context) error { return pick(w.sites...).eraseLogins(ctx, time.Minute, repeated...) })
 	}
@@ -302,6 +333,7 @@ func (p *person) atEachSilo(check func(context.Context, *site, *process) error) 
 					return fmt.Errorf("%s at %s: %w", p.name, at.name, err)
 				}
 			}
+
 			return nil
 		})
 	}
@@ -313,11 +345,14 @@ func (p *person) check() {
 	overlaps := false // The latest sign-in was made during an erasure, so its token may be refused.
 	for _, a := range p.accounts.all() {
 		overlaps = latest != nil && latest.erasedAt > a.signedInAt
-		if latest = a; a.erasingAt == never {
+		latest = a
+		if a.erasingAt == never {
 			continue
 		}
+
 		p.eventually("erasure", func(context.Context) error { return p.checkSecrets(a) })
 	}
+
 	if latest.erasingAt != never {
 		p.atEachSilo(func(ctx context.Context, s *site, at *process) error {
 			if _, err := p.logIn(ctx, s, at, latest); !isRefusal(err) {
@@ -326,12 +361,14 @@ func (p *person) check() {
 			return nil
 		})
 	}
+
 	switch {
 	case latest.erasingAt != never:
 		latest = p.signIn()
 	case overlaps:
 		latest.token = p.provider.Token(audience, logintest.User{Name: latest.secrets.all()[0], Subject: p.name, SignedIn: time.Now()})
 	}
+
 	p.atEachSilo(func(ctx context.Context, s *site, at *process) error {
 		_, err := p.logIn(ctx, s, at, latest)
 		return err
@@ -344,9 +381,11 @@ func (p *person) checkRestored(ctx context.Context, l *login.Login, backupAt int
 	if a.atMain > backupAt || a.erasingAt != never {
 		return nil
 	}
+
 	principal, err := who(ctx, l, a.token)
 	if err == nil && principal != a.principal {
 		p.fail("logins", "the restored cluster gives %s the principal %s instead of %s", p.name, principal, a.principal)
 	}
+
 	return err
 }

@@ -20,6 +20,7 @@ func startMessages(w *world) workload {
 	heard := &listener{w: w, last: map[int64]int64{}}
 	observer, stop, err := app.ObserveListener(w.main.client, heard)
 	w.verify("messages", err)
+
 	w.repeat(1, 300*time.Millisecond, func() {
 		o := w.begin("tell")
 		told.add(o)
@@ -27,12 +28,14 @@ func startMessages(w *world) workload {
 			return app.GetSubscriber(c, pick(w.keys()...)).Tell(ctx, o.id)
 		})
 	})
+
 	w.repeat(1, 500*time.Millisecond, func() {
 		o := w.begin("notify")
 		w.do(o, func(ctx context.Context, c grains.Caller) error {
 			return app.GetSubscriber(c, pick(w.keys()...)).Notify(ctx, observer, o.id)
 		})
 	})
+
 	w.repeat(1, 400*time.Millisecond, func() {
 		key := pick(w.keys()...)
 		o := w.begin("publish to %s", key)
@@ -43,22 +46,30 @@ func startMessages(w *world) workload {
 			return app.GetSubscriber(c, key).Publish(ctx, o.id, oneIn(8))
 		})
 	})
+
 	return workload{check: func() {
 		defer stop()
+
 		for _, o := range told.all() {
 			w.verify("messages", o.tookEffect(app.Told.Times(o.id), 0)) // It need not arrive.
 		}
+
 		w.eventually("messages", func(ctx context.Context) error { // Without faults, both arrive.
-			id, to := w.tick(), app.GetSubscriber(w.main.client, "k0")
+			id := w.tick()
+			to := app.GetSubscriber(w.main.client, "k0")
 			err := errors.Join(to.Tell(ctx, id), to.Notify(ctx, observer, id))
 			time.Sleep(500 * time.Millisecond)
+
 			heard.mu.Lock()
 			defer heard.mu.Unlock()
+
 			if app.Told.Times(id) == 0 || heard.last[id] == 0 {
 				return cmp.Or(err, errors.New("a one-way call or a notification has not arrived"))
 			}
+
 			return nil
 		})
+
 		w.awaitEffects("streams", &published, &app.Received)
 		for _, key := range w.keys() {
 			w.verify("streams", checkOrder(publishedByKey[key].all(), app.Received.Order()))
@@ -94,8 +105,10 @@ type listener struct {
 func (l *listener) Heard(_ context.Context, id, number int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if number <= l.last[id] {
 		l.w.fail("messages", "the notification %d of #%d arrives after %d", number, id, l.last[id])
 	}
+
 	l.last[id] = number
 }

@@ -122,7 +122,8 @@ func (l *orderedCalls) check(w *world) {
 		w.eventually("ordered", func(ctx context.Context) (err error) {
 			inbox := ordered.GetInbox(w.main.client, key)
 			last := l.add(w.begin("put last into %s", key), key, false)
-			if err = inbox.Put(ctx, last.id, nil); err != nil {
+			err = inbox.Put(ctx, last.id, nil)
+			if err != nil {
 				return err
 			}
 

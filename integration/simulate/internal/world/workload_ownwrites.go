@@ -103,12 +103,14 @@ func (s series) issue(ctx context.Context, c grains.Caller) (seen seenSerials, e
 		seen.sequential = append(seen.sequential, number)
 	}
 
-	if seen.parallel, err = s.issueInParallel(ctx, c); err != nil {
+	seen.parallel, err = s.issueInParallel(ctx, c)
+	if err != nil {
 		return seen, err
 	}
 
 	if s.ListKeys {
-		if seen.listed, err = app.GetClerk(c, rand.Int64N(clerks)).Lists(ctx, s.Name); err != nil {
+		seen.listed, err = app.GetClerk(c, rand.Int64N(clerks)).Lists(ctx, s.Name)
+		if err != nil {
 			return seen, err
 		}
 	}

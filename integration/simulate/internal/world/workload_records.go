@@ -48,7 +48,8 @@ func (b *board) compareWatch(got, final cards) error {
 
 // editAt makes an edit or a transaction at a random place of a site.
 func (b *board) editAt(s *site) {
-	r, at := pick(atOne, atMajority, inTransaction), s.anyPlace()
+	r := pick(atOne, atMajority, inTransaction)
+	at := s.anyPlace()
 	if r == inTransaction {
 		edits := b.beginBatch(r)
 		b.finish(at.name, b.w.attempt(at, edits[0].operation, func(ctx context.Context, c grains.Caller) error {
@@ -56,6 +57,7 @@ func (b *board) editAt(s *site) {
 		}), edits...)
 		return
 	}
+
 	e := b.begin(r)
 	b.finish(at.name, b.w.attempt(at, e.operation, func(ctx context.Context, c grains.Caller) error {
 		if r == atMajority {
@@ -97,18 +99,22 @@ func (b *board) collect(rows []flow.Entry[int64, app.Card]) cards {
 	for _, row := range rows {
 		all[row.Key] = row.Value
 	}
+
 	if len(all) < len(rows) {
 		b.w.fail("records", "a read of %v shows a card twice: %v", b, rows)
 	}
+
 	return all
 }
 
 // readAtRandom checks that any read shows only cards that the history explains. At Majority, it must reflect the edits at Majority.
 func (b *board) readAtRandom() {
-	reader, level := pick(b.readers()...), pick(variable.One, variable.Majority)
+	reader := pick(b.readers()...)
+	level := pick(variable.One, variable.Majority)
 	if reader.name == "a view" {
 		level = variable.One
 	}
+
 	o := b.w.begin("read-cards %v by %s with level %v", b, reader.name, level)
 	var got cards
 	if !b.w.do(o, func(ctx context.Context, c grains.Caller) (err error) {
@@ -117,6 +123,7 @@ func (b *board) readAtRandom() {
 	}) {
 		return
 	}
+
 	mustShow := func(e *edit) bool {
 		return level == variable.Majority && e.route == atMajority && e.succeededBefore(o.id)
 	}
@@ -149,9 +156,11 @@ func (b *board) expect(final, got cards, err error) error {
 // awaitConvergence waits until all ways to read show the same right value at all places of the sites, and returns it.
 func (b *board) awaitConvergence(sites ...*site) (final cards) {
 	b.w.eventually("records", func(ctx context.Context) (err error) {
-		if final, err = b.read(ctx, b.w.main.client); err != nil {
+		final, err = b.read(ctx, b.w.main.client)
+		if err != nil {
 			return err
 		}
+
 		for _, s := range sites {
 			for _, reader := range b.readers() {
 				if err := s.atEachPlace(ctx, func(ctx context.Context, c grains.Caller) error {
@@ -162,12 +171,16 @@ func (b *board) awaitConvergence(sites ...*site) (final cards) {
 				}
 			}
 		}
+
 		return b.compare(final, b.w.durableBefore(never))
 	})
+
 	for _, card := range final {
-		if updates := slices.DeleteFunc([]int64{card.Title, card.Due, card.Owner}, func(id int64) bool { return id <= card.Made }); len(slices.Compact(updates)) > 1 {
+		if updates := slices.DeleteFunc([]int64{card.Title, card.Due, card.Owner},
+			func(id int64) bool { return id <= card.Made }); len(slices.Compact(updates)) > 1 {
 			b.w.count("a final card has several updates")
 		}
 	}
+
 	return final
 }

@@ -26,6 +26,7 @@ func startRegions(w *world) workload {
 		w.note("* the region %s is connected", s.name)
 		w.regionLinks.isolate(nil)
 	})
+
 	var parts []workload
 	if w.plan.On("region-builds") { // Its check comes first, because it ends with a deployment that lets paused links resume.
 		parts = append(parts, startBuilds(w))
@@ -42,6 +43,7 @@ func startRegions(w *world) workload {
 	if w.plan.On("logins") {
 		parts = append(parts, startLogins(w))
 	}
+
 	return combined(parts...)
 }
 
@@ -60,6 +62,7 @@ func startComments(w *world) workload {
 		}) && len(seen) > 0 {
 			parent = pick(seen[max(0, len(seen)-3):]...)
 		}
+
 		o := comments.beginAdd(fmt.Sprint("in reply to ", parent), variable.Majority).added
 		w.doAt(s.anyPlace(), o, func(ctx context.Context, c grains.Caller) error {
 			return txn.Atomic(ctx, c, func(ctx context.Context) error {
@@ -67,11 +70,13 @@ func startComments(w *world) workload {
 			})
 		})
 	})
+
 	b := &board{w: w, family: app.GlobalCards, key: key}
 	w.repeat(2, 500*time.Millisecond, func() { b.editAt(pick(w.sites...)) })
 	if w.late != nil {
 		w.work.Go(func() { w.startLateRegion(comments) })
 	}
+
 	hasOwnWrites := func(ctx context.Context, c grains.Caller, s *site, readAt int64) error {
 		got, err := w.readComments(ctx, c, comments)
 		if err != nil {
@@ -79,6 +84,7 @@ func startComments(w *world) workload {
 		}
 		return comments.compare(got, s.acknowledgedBefore(readAt))
 	}
+
 	restored := func(ctx context.Context, c grains.Caller, readAt int64) error {
 		return cmp.Or(hasOwnWrites(ctx, c, w.main, readAt), b.check(ctx, c, madeAt(w.main.name, w.durableBefore(readAt))))
 	}
@@ -98,11 +104,13 @@ func startPins(w *world) workload {
 	for _, key := range w.keys() {
 		sets = append(sets, w.newSet(app.Pins, key))
 	}
+
 	w.repeat(1, 600*time.Millisecond, func() {
 		set := pick(sets...)
 		o := set.beginAdd("outside of the main site", variable.Majority).added
 		w.doAt(pick(w.sites[1:]...).anyPlace(), o, func(ctx context.Context, c grains.Caller) error { return set.add(ctx, c, o.id) })
 	})
+
 	return workload{check: func() {
 		for _, set := range sets {
 			set.awaitConvergence("repair", w.sites...)
@@ -129,31 +137,39 @@ func (w *world) startLateRegion(comments *collection) {
 			return app.Diaries.At(c, fmt.Sprint(o.id)).Add(ctx, strings.Repeat(newSecret(), 7000))
 		})
 	}
+
 	w.hold(upTo(w.stretched(6 * time.Second)))
-	began, startedAt := time.Now(), w.tick()
+	began := time.Now()
+	startedAt := w.tick()
 	w.note("* the region %s starts", w.late.name)
 	w.late.start()
+
 	for w.hold(upTo(200 * time.Millisecond)) {
 		silos := w.late.serving()
 		if len(silos) == 0 {
 			continue
 		}
+
 		var links []cluster.LinkReport
 		var got []int64
 		if !w.doAt(&pick(silos...).place, w.begin("read-comments in a new region"), func(ctx context.Context, c grains.Caller) (err error) {
-			if err = w.late.connect(ctx); err != nil {
+			err = w.late.connect(ctx)
+			if err != nil {
 				return err
 			}
+
 			links, _ = w.late.links(ctx) // Without them, the read is checked for less.
 			got, err = comments.read(ctx, c)
 			return err
 		}) {
 			continue
 		}
+
 		hasWritesOf := func(s *site) bool { return comments.compare(got, s.acknowledgedBefore(startedAt)) == nil }
 		if age := time.Since(began); age < answerTime && !slices.ContainsFunc(w.sites, hasWritesOf) {
 			w.fail("new-regions", "%v after its start, a region shows the comments %v, and so lacks writes of each other region", age, got)
 		}
+
 		for _, s := range w.sites {
 			if slices.ContainsFunc(links, func(l cluster.LinkReport) bool { return l.Region == s.name && l.State == "works" }) && !hasWritesOf(s) {
 				w.fail("new-regions", "the link from %s works, but the comments %v lack writes from before the start", s.name, got)
@@ -171,22 +187,28 @@ func (w *world) readComments(ctx context.Context, c grains.Caller, comments *col
 		if err != nil {
 			return nil, err
 		}
+
 		parents = maps.Collect(replies)
-		if count, err = app.CommentCount.On(c).Value(ctx); err != nil {
+		count, err = app.CommentCount.On(c).Value(ctx)
+		if err != nil {
 			return nil, err
 		}
+
 		return comments.read(ctx, c)
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	if replies := slices.Sorted(maps.Keys(parents)); int(count) != len(ids) || !slices.Equal(replies, ids) {
 		w.fail("causality", "one read shows the count %d, the %d comments %v and the replies %v", count, len(ids), ids, replies)
 	}
+
 	for id, parent := range parents {
 		if parent != 0 && !slices.Contains(ids, parent) {
 			w.fail("causality", "a read shows the reply %d without its comment %d", id, parent)
 		}
 	}
+
 	return ids, nil
 }

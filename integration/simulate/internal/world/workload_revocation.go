@@ -68,10 +68,12 @@ func onlyMembersReadMinutes(ctx context.Context, r grains.Reading) error {
 	if r.Principal == "" || r.Variable.Kind() != app.Minutes.Name {
 		return nil
 	}
+
 	isMember, err := app.Members.On(grains.HookOf(ctx)).Contains(ctx, r.Principal)
 	if err == nil && !isMember {
 		return errors.New("only members read the minutes")
 	}
+
 	return err
 }
 
@@ -81,8 +83,11 @@ func startRevocation(w *world) workload {
 		o := c.minutes.beginAdd("for members", variable.Majority).added
 		w.doAt(pick(w.sites...).anyPlace(), o, func(ctx context.Context, at grains.Caller) error { return c.minutes.add(ctx, at, o.id) })
 	})
-	loyal, others := c.newMember(), []*member{c.newMember(), c.newMember(), c.newMember()}
+
+	loyal := c.newMember()
+	others := []*member{c.newMember(), c.newMember(), c.newMember()}
 	w.work.Go(func() { loyal.advanceTo(toRemove) })
+
 	for _, m := range others {
 		w.work.Go(func() {
 			m.advanceTo(toRemove)
@@ -90,6 +95,7 @@ func startRevocation(w *world) workload {
 			m.advanceTo(expelled)
 		})
 	}
+
 	return workload{check: func() { c.check(loyal, others) }}
 }
 
@@ -97,6 +103,7 @@ func (c *club) newMember() *member {
 	m := &member{club: c, name: fmt.Sprint("member-", c.tick()), home: pick(c.sites...), expelling: pick(c.sites...)}
 	m.revokedAt.Store(never)
 	c.note("* %s lives in %s, and is managed in %s", m.name, m.home.name, m.expelling.name)
+
 	dial := func(context.Context, string) (session.Conn, error) {
 		conn, err := m.home.dialSession(m.name)
 		if err != nil {
@@ -104,12 +111,14 @@ func (c *club) newMember() *member {
 		}
 		return conn, nil
 	}
+
 	var err error
 	m.node, err = edge.Open(context.Background(), edge.Config{Grains: app.Shared(), Sync: "wss://" + m.home.name, Dial: dial, Logger: c.logger(m.name)})
 	c.verify("revocation", err)
 	ctx, stop := context.WithCancel(c.alive)
 	m.stop = stop
 	m.watching.Go(func() { m.watch(ctx) })
+
 	return m
 }
 
@@ -120,9 +129,11 @@ func (m *member) watch(ctx context.Context) {
 			if err != nil {
 				break
 			}
+
 			revokedAt := m.revokedAt.Load()
 			if i := slices.IndexFunc(change.Added, func(id int64) bool { return id > revokedAt }); i >= 0 {
-				m.fail("revocation", "%s gets the write #%d, although its revocation had arrived in %s at tick %d", m.name, change.Added[i], m.home.name, revokedAt)
+				m.fail("revocation", "%s gets the write #%d, although its revocation had arrived in %s at tick %d",
+					m.name, change.Added[i], m.home.name, revokedAt)
 			}
 		}
 	}
@@ -142,19 +153,23 @@ func (m *member) step(ctx context.Context) error {
 	if m.stage == toArrive {
 		s = m.home
 	}
+
 	p, err := s.anySilo()
 	if err == nil {
 		err = m.stepAt(ctx, p)
 	}
+
 	switch {
 	case err != nil:
 		return err
 	case p.dead.Load():
 		return errCallerCrashed
 	}
+
 	if m.stage == toArrive || m.stage == toRevoke && m.home == m.expelling {
 		m.revokedAt.CompareAndSwap(never, m.tick())
 	}
+
 	m.stage++
 	return nil
 }
@@ -173,6 +188,7 @@ func (m *member) stepAt(ctx context.Context, p *process) error {
 			m.note("%s calls Revoke for %s", p.name, m.name)
 			return p.silo.Revoke(ctx, m.name)
 		}
+
 		m.note("%s calls Recheck for %s", p.name, m.name)
 		return p.silo.Recheck(ctx, app.Minutes.At(p.silo, minutesKey).ID())
 	case toMark:
@@ -192,15 +208,18 @@ func (c *club) check(loyal *member, others []*member) {
 	for loyal.stage < toRemove {
 		c.eventually("revocation", loyal.step)
 	}
+
 	for _, m := range others {
 		for m.stage < expelled {
 			c.eventually("revocation", m.step)
 		}
 	}
+
 	c.minutes.addInEach("revocation", c.sites...)
 	final := c.minutes.awaitConvergence("regions", c.sites...)
 	c.eventually("revocation", func(ctx context.Context) error { return c.minutes.expect(ctx, loyal.node, final) })
 	time.Sleep(time.Second) // The other devices may be slower.
+
 	for _, m := range append(others, loyal) {
 		m.stop()
 		m.watching.Wait()

@@ -33,15 +33,21 @@ func startTransactions(w *world) workload {
 	w.repeat(4, 300*time.Millisecond, l.write)
 	w.repeat(1, 300*time.Millisecond, l.read)
 	w.repeat(1, 700*time.Millisecond, l.audit)
+
 	if w.plan.On("bursts") {
 		w.repeat(1, 4*time.Second, func() {
 			var burst sync.WaitGroup
 			for range 12 {
-				burst.Go(func() { l.write(); l.write() })
+				burst.Go(func() {
+					l.write()
+					l.write()
+				})
 			}
+
 			burst.Wait()
 		})
 	}
+
 	w.keepReading(app.SaleCounts, app.BookSizes)
 	return combined(workload{check: l.checkTurns}, workload{l.check, l.checkRestored})
 }
@@ -66,13 +72,17 @@ func (l *transactions) draw() (t app.Transaction) {
 			later = append(later, app.Step{Key: key, Append: true})
 		}
 	}
+
 	t.Steps = append(t.Steps, later...)
-	t.Decline, t.Padding = oneIn(12), int64(pick(0, l.plan.Value("padding")))
+	t.Decline = oneIn(12)
+	t.Padding = int64(pick(0, l.plan.Value("padding")))
+
 	if slices.Contains(t.Steps, app.Step{Key: keys[0], Append: true}) {
 		t.Sale = l.plan.On("sales") && !oneIn(3)
 		t.OnOne, t.Validate = l.plan.On("replica-counts"), t.Sale && oneIn(4)
 		t.Deferred = l.plan.On("deferred") && oneIn(6)
 	}
+
 	return t
 }
 
@@ -84,11 +94,14 @@ func (l *transactions) write() {
 			way = other
 		}
 	}
+
 	if way == "plain" && l.plan.On("no-directive") {
 		way = "edited"
 	}
+
 	t.operation = l.begin("transaction %s %+v", way, t.Transaction)
 	t.ID = t.id
+
 	// An interceptor keeps a method from being pipelined, so it needs its turn back between two attempts.
 	t.needsTurn = way == "planned" || way == "edited" || way != "caller-begins" && interceptsCalls(l.plan)
 	at := l.main.anyPlace()
@@ -101,6 +114,7 @@ func (l *transactions) write() {
 			err = l.askForOutcome(at, t, id, err)
 		}
 	}
+
 	l.finish(t.operation, at.name, err)
 	l.made.add(t)
 	if way == "caller-begins" && t.Sale && t.hasReceipt() {
@@ -125,9 +139,11 @@ func (t *transaction) run(ctx context.Context, c grains.Caller, way string) (err
 	default:
 		receipt, err = txn.AtomicValue(ctx, c, func(ctx context.Context) (app.Receipt, error) { return t.Perform(ctx, c) })
 	}
+
 	if err == nil {
 		t.receipt = &receipt
 	}
+
 	return err
 }
 
@@ -139,6 +155,7 @@ func (l *transactions) retry(at *place, t *transaction, id txn.ID, way string) e
 	if errors.Is(err, txn.ErrReplyLost) {
 		return nil
 	}
+
 	return err
 }
 
@@ -148,6 +165,7 @@ func (l *transactions) askForOutcome(at *place, t *transaction, id txn.ID, doubt
 	if silos := l.main.serving(); at.Caller != grains.Caller(l.main.client) && len(silos) > 0 {
 		at = &pick(silos...).place
 	}
+
 	return l.attempt(at, t.operation, func(ctx context.Context, c grains.Caller) error {
 		switch result, err := txn.Outcome(ctx, c, id); {
 		case err == nil && result == txn.Committed:
@@ -155,6 +173,7 @@ func (l *transactions) askForOutcome(at *place, t *transaction, id txn.ID, doubt
 		case err == nil && result == txn.Aborted:
 			return txn.ErrAborted
 		}
+
 		return doubt
 	})
 }
@@ -164,11 +183,13 @@ func (l *transactions) read() {
 	key := pick(l.keys()...)
 	t := l.reading("read-book", key)
 	t.needsTurn = true
+
 	l.do(t.operation, func(ctx context.Context, c grains.Caller) error {
 		book, err := app.GetAccount(c, key).Read(ctx)
 		t.receipt = &app.Receipt{Reads: []app.Book{book}}
 		return err
 	})
+
 	l.made.add(t)
 }
 
@@ -197,5 +218,6 @@ func (t *transaction) readAtomic(ctx context.Context, c grains.Caller) (err erro
 		}
 		return &receipt, err
 	})
+
 	return err
 }

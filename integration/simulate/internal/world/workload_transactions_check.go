@@ -22,10 +22,12 @@ func (w *world) readBooks(ctx context.Context, c grains.Caller, keys ...string) 
 	if err := t.readAtomic(ctx, c); err != nil {
 		return nil, err
 	}
+
 	all := books{}
 	for i, key := range keys {
 		all[key] = t.receipt.Reads[i].IDs
 	}
+
 	return all, nil
 }
 
@@ -35,23 +37,28 @@ func (l *transactions) check() {
 		final, err = l.readBooks(ctx, l.main.client, l.keys()...)
 		return err
 	})
+
 	l.verify("atomicity", l.checkAtomicity(final, never))
 	l.verify("serializability", l.checkSerializability(final))
 	l.verify("variable-reads", l.checkVariableReads(final))
 	l.everywhere("variable-writes", func(ctx context.Context, c grains.Caller) error { return l.checkVariables(ctx, c, final) })
 	l.eventually("background", func(context.Context) error { return l.checkDeferred(final) })
+
 	sales := books{}
 	for key, ids := range final {
 		sales[key], _ = l.salesIn(key, ids)
 	}
+
 	l.checkView(app.SaleCounts, sales)
 	l.checkView(app.BookSizes, final)
 	l.checkPlacement()
+
 	l.eventually("recovery", func(ctx context.Context) error { // No lock has stayed behind.
 		t := app.Transaction{ID: l.tick()}
 		for _, key := range l.keys() {
 			t.Steps = append(t.Steps, app.Step{Key: key, Append: true})
 		}
+
 		_, err := app.GetAccount(l.main.client, "k0").Run(ctx, t)
 		return err
 	})
@@ -62,6 +69,7 @@ func (l *transactions) checkRestored(ctx context.Context, c grains.Caller, readA
 	if err != nil {
 		return err
 	}
+
 	l.verify("backups", l.checkAtomicity(restored, readAt))
 	return l.checkVariables(ctx, c, restored)
 }
@@ -72,23 +80,28 @@ func (l *transactions) checkPlacement() {
 	if l.plan.Value("placed-percent") < 100 && !isFollowing || l.plan.On("ledgers") {
 		return
 	}
+
 	l.eventually("placement", func(ctx context.Context) error {
 		if _, err := l.readBooks(ctx, l.main.client, l.keys()...); err != nil {
 			return err
 		}
+
 		status, err := l.main.admin.Inspect(ctx, cluster.Inspection{Grains: true})
 		if err != nil {
 			return err
 		}
+
 		isAttracted := func(r cluster.Relocation) bool { return r.Kind == "app.Account" && r.WithLedger }
 		if isFollowing && !slices.ContainsFunc(status.Relocations, isAttracted) {
 			return nil
 		}
+
 		for _, s := range status.Silos {
 			if n := s.Grains["app.Account"]; (n > 0) != s.LeadsLedger {
 				return fmt.Errorf("%s has %d accounts, and %s leads the ledger", s.Addr, n, status.LedgerLeader)
 			}
 		}
+
 		return nil
 	})
 }
@@ -102,6 +115,7 @@ func (l *transactions) checkAtomicity(in books, readAt int64) error {
 				times = append(times, occurrences(in[s.Key], t.id))
 			}
 		}
+
 		if len(times) == 0 {
 			continue
 		}
@@ -115,6 +129,7 @@ func (l *transactions) checkAtomicity(in books, readAt int64) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -124,14 +139,17 @@ func (l *transactions) checkSerializability(final books) error {
 	for _, key := range l.keys() {
 		last.Steps = append(last.Steps, listappend.Step{Key: key, Read: final[key]})
 	}
+
 	all := []listappend.Txn{last}
 	for _, t := range l.made.all() {
 		all = append(all, t.asListAppend())
 	}
+
 	anomalies, err := listappend.Check(all)
 	if len(anomalies) > 0 {
 		return errors.New(anomalies[0].String())
 	}
+
 	return err
 }
 
@@ -148,6 +166,7 @@ func (t *transaction) asListAppend() listappend.Txn {
 			reads++
 		}
 	}
+
 	return converted
 }
 
@@ -158,14 +177,17 @@ func (l *transactions) salesIn(key string, book []int64) (sales, marks []int64) 
 	isSale := map[int]bool{} // by position
 	for _, t := range l.made.all() {
 		if i := slices.Index(book, t.id); i >= 0 && t.Sale && t.Steps[0].Key == key {
-			sales, isSale[i] = append(sales, t.id), true
+			sales = append(sales, t.id)
+			isSale[i] = true
 		}
 	}
+
 	for i := 0; i < len(book); i += 2 {
 		if isSale[i] && !isSale[i+1] {
 			marks = append(marks, int64(i/2))
 		}
 	}
+
 	slices.Sort(sales)
 	return sales, marks
 }
@@ -185,6 +207,7 @@ func (l *transactions) checkVariableReads(final books) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -196,6 +219,7 @@ func (l *transactions) checkVariables(ctx context.Context, c grains.Caller, in b
 		if err == nil && l.plan.On("replica-counts") {
 			err = expectElements(ctx, app.SalesOnOne.At(c, key), sales)
 		}
+
 		if err != nil {
 			return err
 		}
@@ -203,6 +227,7 @@ func (l *transactions) checkVariables(ctx context.Context, c grains.Caller, in b
 			return cmp.Or(err, fmt.Errorf("the counter of %s is %d after %d sales", key, sold, len(sales)))
 		}
 	}
+
 	return nil
 }
 
@@ -218,10 +243,13 @@ func expectElements(ctx context.Context, set *variable.SetHandle[int64], want []
 func (l *transactions) checkDeferred(final books) error {
 	for _, t := range l.made.all() {
 		want := occurrences(final[t.Steps[0].Key], t.id)
-		tried, sent, rang := app.MailTried.Distinct(t.id), app.MailSent.Distinct(t.id), app.Rang.Distinct(t.id)
+		tried := app.MailTried.Distinct(t.id)
+		sent := app.MailSent.Distinct(t.id)
+		rang := app.Rang.Distinct(t.id)
 		if t.Deferred && (tried != want || sent != want || rang != want) {
 			return fmt.Errorf("%d commits, but %d calls tried, %d made and %d reminders: %v", want, tried, sent, rang, t.operation)
 		}
 	}
+
 	return nil
 }

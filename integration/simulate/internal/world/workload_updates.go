@@ -72,7 +72,8 @@ func (w *world) reopenComplaint(writers []complaintWriter) (t reopenedComplaint,
 	}
 
 	time.Sleep(pick(0, 200*time.Millisecond))
-	if t.closed, ok = w.writeComplaint(pick(writers...), key, true); !ok {
+	t.closed, ok = w.writeComplaint(pick(writers...), key, true)
+	if !ok {
 		return t, false
 	}
 

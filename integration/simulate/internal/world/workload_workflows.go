@@ -63,11 +63,13 @@ type workflow = stateCheck
 func checkWorkflows(ctx context.Context, c grains.Caller, readAt int64, runs []workflow) (left []workflow, first error) {
 	for _, check := range runs {
 		if err := check(ctx, c, readAt); err != nil {
-			if left = append(left, check); first == nil {
+			left = append(left, check)
+			if first == nil {
 				first = err
 			}
 		}
 	}
+
 	return left, first
 }
 
@@ -86,6 +88,7 @@ func (w *world) checkLimits(attempts callAttempts) error {
 		sends := attempts.ofLimit("deliver", host)
 		errs = append(errs, sends.checkRate(time.Second/workflows.SendsPerSecond, late), sends.checkConcurrency(workflows.SendsAtOnce))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -113,6 +116,7 @@ func (r *workflowRun[T]) launch(data T) {
 		if oneIn(6) && r.w.hold(upTo(2*time.Second)) {
 			r.w.do(r.w.beginAtRun("resume-run %s", r.id()), func(ctx context.Context, c grains.Caller) error { return r.at(c).Resume(ctx) })
 		}
+
 		if oneIn(4) && r.w.hold(upTo(2*time.Second)) {
 			r.cancel = r.w.beginAtRun("cancel-run %s", r.id())
 			r.w.do(r.cancel, func(ctx context.Context, c grains.Caller) error { return r.at(c).Cancel(ctx) })
@@ -124,7 +128,8 @@ func (r *workflowRun[T]) launch(data T) {
 // have 30 seconds each. During an outage the driver's turn ends after two: that of a step, and the one that notes its failure.
 func (w *world) beginAtRun(format string, args ...any) *operation {
 	o := w.begin(format, args...)
-	o.needsTurn, o.longestTurn = true, time.Minute
+	o.needsTurn = true
+	o.longestTurn = time.Minute
 	return o
 }
 
@@ -140,6 +145,7 @@ func (r *workflowRun[T]) follow(longestPause time.Duration, f func(txn.Status)) 
 		if errors.Is(err, txn.ErrNoRun) || answered && !status.Ended.IsZero() {
 			return
 		}
+
 		if answered {
 			f(status)
 		}
@@ -151,12 +157,15 @@ func (w *world) subscribe(runs *list[workflow]) {
 	r := &workflowRun[workflows.Subscription]{w: w, saga: workflows.Subscribe, start: w.begin("start-subscription")}
 	data := workflows.Subscription{ID: r.start.id, Rounds: 2 + rand.IntN(3)}
 	if oneIn(3) {
-		data.DeclinesIn, r.mayFail = 1+rand.IntN(data.Rounds), workflows.ErrDeclined
+		data.DeclinesIn = 1 + rand.IntN(data.Rounds)
+		r.mayFail = workflows.ErrDeclined
 	}
+
 	var signals list[roundSignal]
 	r.judge = func(s workflows.Subscription, end runEnd) error { return checkSubscription(s, end, signals.all()) }
 	runs.add(r.check)
 	r.launch(data)
+
 	r.follow(time.Second, func(status txn.Status) {
 		for range 1 + rand.IntN(2) {
 			round := max(1, status.Round+pick(0, 0, 0, -1, 1))
@@ -176,6 +185,7 @@ func (w *world) runBatch(runs *list[workflow]) {
 	if timed {
 		r.saga, r.mayFail = workflows.RunTimedBatch, txn.ErrTimeout
 	}
+
 	data := workflows.Batch{ID: r.start.id}
 	for i := range rand.IntN(7) {
 		job := workflows.Job{Batch: data.ID, Number: i, Declines: oneIn(4)}
@@ -184,6 +194,7 @@ func (w *world) runBatch(runs *list[workflow]) {
 		}
 		data.Jobs = append(data.Jobs, job)
 	}
+
 	runs.add(r.check)
 	r.launch(data)
 }
@@ -200,6 +211,7 @@ func (w *world) deliver(runs *list[workflow], host string) {
 			return r.at(c).Resume(ctx)
 		}
 	}
+
 	runs.add(r.check)
 	r.launch(workflows.Delivery{Host: host, Broken: broken})
 	if broken {

@@ -35,9 +35,11 @@ func (r *workflowRun[T]) check(ctx context.Context, c grains.Caller, readAt int6
 	default:
 		err = errors.Join(r.start.tookEffect(1, readAt), r.checkFinished(ctx, c, readAt))
 	}
+
 	if err != nil {
 		return fmt.Errorf("%w, after %v (cancellation: %v)", err, r.start, r.cancel)
 	}
+
 	return nil
 }
 
@@ -51,6 +53,7 @@ func (r *workflowRun[T]) checkFinished(ctx context.Context, c grains.Caller, rea
 	default:
 		return fmt.Errorf("the result of Wait is unexpected: %w", result)
 	}
+
 	log, err := workflows.GetLog(c, r.start.id).Entries(ctx)
 	if err != nil {
 		return err
@@ -58,6 +61,7 @@ func (r *workflowRun[T]) checkFinished(ctx context.Context, c grains.Caller, rea
 	if err := r.judge(data, runEnd{result == nil, log, callAttempts(r.w.attempts.all()).ofRun(r.id()), readAt}); err != nil {
 		return fmt.Errorf("%w. The run has ended with %v, the data %+v and the log %v", err, result, data, log)
 	}
+
 	return nil
 }
 
@@ -76,24 +80,29 @@ func checkSubscription(s workflows.Subscription, end runEnd, signals []roundSign
 	if !slices.ContainsFunc(possibleLogs(over, end.completed), func(log []workflows.Entry) bool { return slices.Equal(log, end.log) }) {
 		return errors.New("the Steps have not taken effect once in each round")
 	}
+
 	for i, answer := range s.Answers {
 		if err := checkAnswer(i+1, answer, signals, end.readAt); err != nil {
 			return err
 		}
 	}
+
 	if end.isRestored() {
 		return nil
 	}
+
 	for _, a := range end.attempts {
 		if a.round < 1 || a.round > min(over+1, s.Rounds) {
 			return fmt.Errorf("the run has not reached the round of %v", a)
 		}
 	}
+
 	for round := 1; round <= over+1; round++ {
 		if err := end.attempts.checkRound(round, round <= over); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -105,13 +114,16 @@ func possibleLogs(rounds int, completed bool) [][]workflows.Entry {
 		}
 		return log
 	}
+
 	var whole []workflows.Entry
 	for i := range rounds {
 		whole = append(whole, entries(i+1, workflows.Prepared, workflows.Billed)...)
 	}
+
 	if completed {
 		return [][]workflows.Entry{whole}
 	}
+
 	return [][]workflows.Entry{
 		whole,
 		slices.Concat(whole, entries(rounds+1, workflows.Prepared, workflows.Unbilled)),
@@ -127,11 +139,13 @@ func checkAnswer(round int, answer int64, signals []roundSignal, readAt int64) e
 	} else if !slices.ContainsFunc(signals, func(s roundSignal) bool { return s.id == answer && s.round == round && s.outcome() != failed }) {
 		return fmt.Errorf("round %d has taken the signal #%d, which was refused or is not for that round", round, answer)
 	}
+
 	for _, s := range signals {
 		if s.round == round && s.succeededBefore(acknowledgedBy) {
 			return fmt.Errorf("round %d has the answer %d after %v", round, answer, s.operation)
 		}
 	}
+
 	return nil
 }
 
@@ -144,6 +158,7 @@ func checkBatch(b workflows.Batch, end runEnd) error {
 	if len(b.Results) != b.Started || b.Started > len(b.Jobs) || end.completed && b.Started != len(b.Jobs) {
 		return fmt.Errorf("the parent has started %d children, and has %d results", b.Started, len(b.Results))
 	}
+
 	counted := map[int]bool{}
 	for _, r := range b.Results {
 		switch {
@@ -152,27 +167,34 @@ func checkBatch(b workflows.Batch, end runEnd) error {
 		case r.Completed != (states[r.Number] == workflows.Done), end.completed && r.Completed == r.Job.Declines:
 			return fmt.Errorf("the result of child %d is wrong", r.Number)
 		}
+
 		counted[r.Number] = true
 		delete(states, r.Number)
 	}
+
 	if len(states) > 0 {
 		return fmt.Errorf("the parent has not counted these children: %v", states)
 	}
+
 	return nil
 }
 
 // jobStates checks the order of a batch's log, and returns the last entry of each child that has begun.
 func jobStates(end runEnd) (map[int]string, error) {
-	log, last := end.log, workflows.Closed
+	log := end.log
+	last := workflows.Closed
 	if end.completed {
 		last = workflows.Finished
 	} else if len(log) == 0 {
 		return nil, nil
 	}
+
 	if len(log) < 2 || log[0].What != workflows.Opened || log[len(log)-1].What != last {
 		return nil, errors.New("the parent's Steps do not enclose those of its children")
 	}
-	states, running := map[int]string{}, 0
+
+	states := map[int]string{}
+	running := 0
 	for _, e := range log[1 : len(log)-1] {
 		switch state := states[e.Number]; {
 		case e.What == workflows.Begun && state == "":
@@ -182,13 +204,17 @@ func jobStates(end runEnd) (map[int]string, error) {
 		default:
 			return nil, fmt.Errorf("the effect %v is repeated or out of order", e)
 		}
-		if states[e.Number] = e.What; running > workflows.JobsAtOnce {
+
+		states[e.Number] = e.What
+		if running > workflows.JobsAtOnce {
 			return nil, fmt.Errorf("%d children run at once", running)
 		}
 	}
+
 	if running > 0 {
 		return nil, fmt.Errorf("%d children have outlived their parent", running)
 	}
+
 	return states, nil
 }
 
@@ -200,5 +226,6 @@ func checkDelivery(d workflows.Delivery, end runEnd) error {
 	if end.isRestored() {
 		return nil
 	}
+
 	return end.attempts.checkRound(0, end.completed)
 }

@@ -26,7 +26,9 @@ func succeededCall(round int, undoes bool, key string) *callAttempt {
 
 func TestALoopIsComparedWithItsRounds(t *testing.T) {
 	const log = "prepared1 billed1 prepared2 billed2 unbilled2"
-	first, second, refund := succeededCall(1, false, "a"), succeededCall(2, false, "b"), succeededCall(2, true, "c")
+	first := succeededCall(1, false, "a")
+	second := succeededCall(2, false, "b")
+	refund := succeededCall(2, true, "c")
 	calls := callAttempts{first, first, second, refund}
 	signals := []roundSignal{{ended(1, 2, failed), 1}, {ended(3, 4, succeeded), 1}, {ended(5, 6, succeeded), 1}, {ended(2, 9, unknown), 2}}
 	for name, c := range map[string]struct {
@@ -63,6 +65,7 @@ func TestAParentIsComparedWithItsChildren(t *testing.T) {
 		return workflows.Result{Number: number, Job: workflows.Job{Number: number}, Completed: completed}
 	}
 	type results = []workflows.Result
+
 	right := results{result(0, true), result(1, false)}
 	for name, c := range map[string]struct {
 		log     string
@@ -111,6 +114,7 @@ func TestAttemptsAreComparedWithTheirLimits(t *testing.T) {
 		a.ended.Store(ended)
 		return a
 	}
+
 	a, b := during("a", here, 1, 4), during("b", there, 2, 3)
 	require.NoError(t, callAttempts{a, b, during("c", here, 5, 6)}.checkConcurrency(2))
 	require.Error(t, callAttempts{a, b, during("a", here, 5, 6)}.checkConcurrency(1))

@@ -68,6 +68,7 @@ func Simulate(t *testing.T, run plan.Run) {
 		drawn["point-ms"] = 0
 		drawn["lag-ms"] = 0
 	}
+
 	replay.Test(t, run.Seed+run.Schedule<<40, func(*testing.T) {
 		require.NoError(t, os.Chdir(os.TempDir()))
 		w := &world{history: newHistory(), plan: drawn, bucket: newBucket()}
@@ -87,12 +88,14 @@ func tuningsOf(seed uint64, p plan.Plan) string {
 	if p.On("tunings") {
 		words = append(words, randomTunings(seed, p))
 	}
+
 	words = append(words, fmt.Sprint("LendTurn=", p.On("lent-turns")))
 	if p.On("following") {
 		words = append(words, followingTunings)
 	} else if p.On("tunings") { // A random gain would take transactions across silos away from this plan.
 		words = append(words, fmt.Sprint("AttractGain=", tuning.Get().AttractGain))
 	}
+
 	if p.On("short-timeouts") {
 		words = append(words, shortTimeouts)
 	}
@@ -102,6 +105,7 @@ func tuningsOf(seed uint64, p plan.Plan) string {
 	if p.On("snapshot-kb") {
 		words = append(words, fmt.Sprint("TrailingLogs=2 SnapshotAfter=", p.Value("snapshot-kb")<<10))
 	}
+
 	return strings.Join(words, " ")
 }
 
@@ -169,13 +173,16 @@ func (w *world) bootstrap() {
 	if w.plan.On("regions") {
 		w.addRegions()
 	}
+
 	for _, s := range w.sites {
 		s.start()
 	}
+
 	for _, s := range w.sites {
 		w.eventually("bootstrap", s.allServe)
 		w.eventually("bootstrap", s.connect)
 	}
+
 	if w.inRegions("revocation") || w.inRegions("region-builds") {
 		w.awaitLinks()
 	}
@@ -201,6 +208,7 @@ func (w *world) probeAt(ctx context.Context, c grains.Caller, level variable.Lev
 func (w *world) checkLeaks() {
 	time.Sleep(10 * time.Minute)
 	replay.Preempt(0, 0)
+
 	for _, goroutine := range strings.Split(stacks(), "\n\n")[1:] {
 		ofTheTest := strings.Contains(goroutine, "synctest.Run") || strings.Contains(goroutine, "testingSynctestTest")
 		if strings.Contains(goroutine, "synctest bubble") && !ofTheTest {

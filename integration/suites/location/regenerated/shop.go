@@ -95,6 +95,7 @@ func (s *shop) Sell(ctx context.Context, at time.Time, n int) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -41,9 +41,11 @@ func splitAmong(old ExpenseV1) Expense {
 	if old.Among == "?" {
 		panic("unknown participants")
 	}
+
 	if old.Among == "nobody" {
 		return Expense{Rate: math.NaN()}
 	}
+
 	return Expense{Payer: old.Payer, Cents: old.Cents, Participants: strings.Fields(old.Among)}
 }
 

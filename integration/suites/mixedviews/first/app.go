@@ -30,8 +30,10 @@ var (
 	Long  = flow.Filter("long", flow.Each(Notes), func(e flow.Entry[string, string]) bool { return len(e.Value) > 3 })
 	Texts = flow.Map("texts", flow.Each(Notes), func(e flow.Entry[string, string]) string { return e.Value })
 	Late  = flow.Map("late", open, func(c Card) int64 { return c.Due })
-	Rows  = flow.OrderBy("rows", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(a, b TaskDetailsRow) int { return cmp.Compare(a.Key, b.Key) })
-	Kept  = flow.StoreBy("kept", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(r TaskDetailsRow) string { return r.Key })
+	Rows  = flow.OrderBy("rows", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(a, b TaskDetailsRow) int {
+		return cmp.Compare(a.Key, b.Key)
+	})
+	Kept = flow.StoreBy("kept", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(r TaskDetailsRow) string { return r.Key })
 
 	pin = dataflow.Bind("pin", Long, Pinned)
 )

@@ -31,8 +31,10 @@ var (
 	Long   = flow.Filter("long", flow.Each(Notes), func(e flow.Entry[string, string]) bool { return len(e.Value) > 4 })
 	Texts  = flow.Map("texts", flow.Each(Notes), func(note flow.Entry[string, string]) string { return note.Value })
 	Urgent = flow.Filter("urgent", flow.From(Cards), func(c Card) bool { return c.Urgent })
-	Rows   = flow.OrderBy("rows", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(a, b TaskDetailsRow) int { return cmp.Compare(a.Key, b.Key) })
-	Kept   = flow.StoreBy("kept", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(r TaskDetailsRow) int64 { return -r.Size })
+	Rows   = flow.OrderBy("rows", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(a, b TaskDetailsRow) int {
+		return cmp.Compare(a.Key, b.Key)
+	})
+	Kept = flow.StoreBy("kept", TaskDetailsIndex, func(r TaskDetailsRow) string { return r.Board }, func(r TaskDetailsRow) int64 { return -r.Size })
 
 	pin = dataflow.Bind("pin", Long, Pinned)
 )

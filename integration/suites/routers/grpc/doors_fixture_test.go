@@ -76,11 +76,13 @@ func newHouse(t *testing.T) *house {
 	t.Cleanup(func() { _ = h.operator.Close() })
 	proto, err := os.ReadFile("../../../internal/vault/vault.proto")
 	require.NoError(t, err)
+
 	h.api, h.edges = h.silo.API(site.Who, silo.APIConfig{Serve: []string{"*"}}), h.silo.Edges(site.Who)
 	h.rpc, err = grpcapi.New(h.api, grpcapi.Config{Grains: vault.Grains(), Protos: []string{string(proto)}})
 	require.NoError(t, err)
 	h.server = httptest.NewServer(h.api)
 	t.Cleanup(h.server.Close)
+
 	return h
 }
 
@@ -120,6 +122,7 @@ func notes(count int) []string {
 			all[i] = fmt.Sprint(i)
 		}
 	}
+
 	return all
 }
 
@@ -141,14 +144,17 @@ func textOf(err error) string {
 
 // ask returns the body of an answer. A small POST has an idempotency key.
 func (h *house) ask(to http.Handler, user, verb, path string, body []byte, headers ...string) string {
-	r, w := httptest.NewRequestWithContext(h.Context(), verb, path, bytes.NewReader(body)), httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(h.Context(), verb, path, bytes.NewReader(body))
+	w := httptest.NewRecorder()
 	r.Header = http.Header{"Authorization": {"Bearer " + user}, "Content-Type": {"application/json"}}
 	if bytes.Contains(body, []byte("forbidden")) || user == "eve" {
 		r.Header.Set("Idempotency-Key", fmt.Sprint(time.Now().UnixNano()))
 	}
+
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
+
 	to.ServeHTTP(w, r)
 	return strings.TrimPrefix(w.Body.String(), "{}")
 }
@@ -159,9 +165,11 @@ func (h *house) lasting(to http.Handler, user, path, body string, headers ...str
 	h.Cleanup(server.Close)
 	r := must(http.NewRequestWithContext(h.Context(), "POST", server.URL+path, strings.NewReader(body)))
 	r.Header.Set("Authorization", "Bearer "+user)
+
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
+
 	answer := must(server.Client().Do(r))
 	require.Equal(h, http.StatusOK, answer.StatusCode)
 	return func() {
@@ -202,10 +210,13 @@ var byGRPC = door{
 		return func() string { return h.ask(h.rpc, user, "POST", "/vault.Vault/Store", body, "Grain-Key", key) }, len(body)
 	},
 	fail: func(h *house, user, method, how string) string {
-		body, form := fmt.Sprintf(`{"how":%q}`, how), "application/json"
+		body := fmt.Sprintf(`{"how":%q}`, how)
+		form := "application/json"
 		if method == "Ticks" {
-			body, form = framed(body), "application/connect+json"
+			body = framed(body)
+			form = "application/connect+json"
 		}
+
 		return h.ask(h.rpc, user, "POST", "/vault.Vault/"+method, []byte(body), "Grain-Key", user, "Content-Type", form)
 	},
 	open: func(h *house, user string) func() {
@@ -218,15 +229,18 @@ func (h *house) socket(user, format string, args ...any) (request, int, *websock
 	ws, _, err := websocket.Dial(h.Context(), h.server.URL+"/socket", nil)
 	require.NoError(h, err)
 	h.Cleanup(func() { _ = ws.CloseNow() })
+
 	send := func(message []byte) string {
 		err := ws.Write(h.Context(), websocket.MessageText, message)
 		_, answer, unread := ws.Read(h.Context())
 		return strings.Replace(string(answer), `{"id":1,"result":null}`, "", 1) + textOf(errors.Join(err, unread))
 	}
+
 	message := fmt.Appendf(nil, `{"id":1,`+format+"}", args...)
 	if hello := send(fmt.Appendf(nil, `{"op":"hello","version":1,"token":%q}`, user)); !strings.Contains(hello, "welcome") {
 		return func() string { return hello }, len(message), ws
 	}
+
 	return func() string { return send(message) }, len(message), ws
 }
 
@@ -261,6 +275,7 @@ var bySocket = door{
 	open: func(h *house, user string) func() {
 		send, _, ws := h.socket(user, socketCall, user, "Ticks", "how", `""`)
 		require.Contains(h, send(), "update")
+
 		return func() {
 			for err := error(nil); err == nil; {
 				_, _, err = ws.Read(h.Context())
@@ -275,8 +290,14 @@ func (h *house) session(user string) (*session.Session, <-chan []byte, error) {
 	if _, err := session.Greet(h.Context(), conn, session.Hello{Token: user}); err != nil {
 		return nil, nil, err
 	}
-	s, heard := session.New(conn, session.Config{}), make(chan []byte, 16)
-	s.HandleNotify(session.ServiceSync, func(b []byte) error { heard <- b; return nil })
+
+	s := session.New(conn, session.Config{})
+	heard := make(chan []byte, 16)
+	s.HandleNotify(session.ServiceSync, func(b []byte) error {
+		heard <- b
+		return nil
+	})
+
 	s.Start()
 	h.Cleanup(func() { s.Close(nil) })
 	return s, heard, nil
@@ -289,14 +310,17 @@ func (h *house) bySession(user string, service session.Service, r *protocol.Requ
 		if refused != nil {
 			return refused.Error()
 		}
+
 		b, err := s.Request(h.Context(), service, session.Calls, message)
 		if err != nil {
 			return err.Error()
 		}
+
 		reply := must(protocol.DecodeReply(b))
 		if reply.Status == protocol.MethodError {
 			reply.Error = wire.DecodeError(reply.Body, nil)
 		}
+
 		return textOf(reply.Error)
 	}, len(message)
 }
@@ -325,6 +349,7 @@ func (h *house) device(user string) *edge.Node {
 		Dial:  func(context.Context, string) (session.Conn, error) { return h.pipe(), nil },
 	}))
 	h.Cleanup(func() { _ = n.Close() })
+
 	return n
 }
 
@@ -337,10 +362,12 @@ func (e ear) Hear(context.Context) { e <- struct{}{} }
 var bySession = door{
 	copies: 1,
 	store: func(h *house, user, key string, count int) (request, int) {
-		lines, c := []vault.Line{{Item: "forbidden"}}, catching{Request: new(protocol.Request)}
+		lines := []vault.Line{{Item: "forbidden"}}
+		c := catching{Request: new(protocol.Request)}
 		if count != forbidden {
 			lines = make([]vault.Line, count)
 		}
+
 		require.NoError(h, vault.GetVault(wire.NewCaller(c), key).Store(h.Context(), lines))
 		return h.bySession(user, session.ServiceCalls, c.Request)
 	},
@@ -352,9 +379,11 @@ var bySession = door{
 		if method == "Fail" {
 			return fmt.Sprintf("%+v", own.Fail(h.Context(), how))
 		}
+
 		for _, err := range own.Ticks(h.Context(), how) {
 			return textOf(err)
 		}
+
 		return ""
 	},
 	page: func(h *house, user string) string {
@@ -377,12 +406,15 @@ var bySession = door{
 		h.Cleanup(stop)
 		ring := func() error { return vault.GetVault(h.silo, user).Ring(h.Context(), ref) }
 		require.NoError(h, ring())
+
 		<-heard
 		next, end := iter.Pull2(vault.GetVault(h.online(user), user).Ticks(h.Context(), ""))
 		_, err, _ = next()
 		require.NoError(h, err)
+
 		return func() {
 			defer end()
+
 			require.ErrorIs(h, ring(), grains.ErrObserverGone)
 			for n := 0; err == nil; n++ {
 				require.Less(h, n, 30, "more elements than had arrived")
@@ -401,12 +433,14 @@ var byDevice = door{
 			Opening: commit.Opening{Name: crdt.FirstOpening + crdt.Actor(born%(1<<40)), Device: uint64(born), Born: born}, Variable: wire.NewID("notes", key),
 			Number: 1, Last: uint64(max(count, 1)), Op: notesOp(count),
 		}
+
 		change.Seal()
 		message := (&device.Message{HandIn: &commit.HandIn{Device: uint64(born), Changes: []commit.Change{change}}}).Append(nil)
 		return func() string {
 			if refused != nil {
 				return refused.Error()
 			}
+
 			require.NoError(h, s.Notify(h.Context(), session.ServiceSync, session.Changes, message))
 			var answer device.Message
 			select {
@@ -415,9 +449,11 @@ var byDevice = door{
 			case <-s.Context().Done():
 				return context.Cause(s.Context()).Error()
 			}
+
 			if answer.Handed == nil {
 				return answer.Failed
 			}
+
 			a := answer.Handed.Sequences[0]
 			why, _ := a.Receipt.Refused(1)
 			return cmp.Or(why.Reason, a.Reason)

@@ -36,6 +36,7 @@ func TestEveryDoorKeepsThePromises(t *testing.T) {
 		{"over each limit", overEachLimit}, {"a strict quota", aStrictQuota}, {"a revoked member", aRevokedMember},
 		{"a panic", aPanic}, {"an address", anAddress}, {"a counter", aCounter}, {"a failing view", aFailingView},
 	}
+
 	for _, row := range rows {
 		for name, d := range allDoors {
 			t.Run(row.name+"/"+name, func(t *testing.T) { row.try(newHouse(t), d) })
@@ -72,16 +73,20 @@ func theCostOfARefusal(h *house, d door) {
 				least := uint64(math.MaxUint64)
 				pause := time.NewTicker(50 * time.Millisecond)
 				defer pause.Stop()
+
 				for range 40 {
 					before := memory().TotalAlloc
 					answer := send()
 					least = min(least, memory().TotalAlloc-before)
 					require.Contains(h, answer, refusal)
+
 					if least <= limit {
 						break
 					}
+
 					<-pause.C
 				}
+
 				require.LessOrEqual(h, least, limit, "%s sends %d bytes", user, bytes)
 			})
 		}
@@ -96,6 +101,7 @@ func aRefusalWritesNothing(h *house, d door) {
 	const users = 20
 	first := h.position()
 	before := h.position()
+
 	for i := range users { // each is new to the ledger
 		user := fmt.Sprint(h.Name(), i)
 		user = strings.ReplaceAll(user, "/", "")
@@ -103,10 +109,12 @@ func aRefusalWritesNothing(h *house, d door) {
 		d.each(h, user, user, forbidden, refused)
 		d.each(h, user, "ada", 1, refused)
 	}
+
 	written := h.position() - before - (before - first) // less what a backup writes
 	if d.store == nil {                                 // the receipts of a device
 		written -= 2 * users
 	}
+
 	require.Less(h, int64(written), int64(users/4), "only the silo's own entries")
 }
 
@@ -121,14 +129,17 @@ func aStrictQuota(h *house, d door) {
 	if d.store == nil {
 		return
 	}
+
 	const calls = 64
 	var all []request
 	for i := range calls {
 		send, _ := d.store(h, "strict", fmt.Sprintf("strict%d-%d", i, time.Now().UnixNano()), 15_000)
 		all = append(all, send)
 	}
+
 	runtime.GC()
-	before, answers := memory().HeapAlloc, make(chan string, calls)
+	before := memory().HeapAlloc
+	answers := make(chan string, calls)
 	var waiting []chan struct{}
 	var refusals []string
 	for _, send := range all {
@@ -140,12 +151,15 @@ func aStrictQuota(h *house, d door) {
 			refusals = append(refusals, answer)
 		}
 	}
+
 	runtime.GC()
 	held := int64(memory().HeapAlloc - before)
+
 	for _, goOn := range waiting {
 		close(goOn)
 		require.Empty(h, <-answers)
 	}
+
 	h.Logf("%d calls hold %d bytes", len(waiting), held)
 	require.NotEmpty(h, waiting, refusals)
 	require.NotEmpty(h, refusals)
@@ -167,8 +181,10 @@ func (h *house) requireHidden(secret, told string) {
 	require.NotContains(h, logID.ReplaceAllString(told, ""), secret)
 	id := logID.FindStringSubmatch(told)
 	require.NotNil(h, id, told)
+
 	h.log.Lock()
 	defer h.log.Unlock()
+
 	require.Regexp(h, id[1]+".*"+regexp.QuoteMeta(secret), h.log.String())
 }
 
@@ -181,6 +197,7 @@ func aPanic(h *house, d door) {
 			require.Contains(h, d.fail(h, "ada", method, "the horse has panicked"), "the horse has panicked")
 		}
 	}
+
 	if d.audit != nil {
 		run := vault.Audit.At(h.silo, "ada")
 		require.NoError(h, run.Start(h.Context(), vault.Entry{}))
@@ -204,6 +221,7 @@ func aCounter(h *house, d door) {
 	if d.fail != nil {
 		h.requireHidden(fmt.Sprint(seats), d.fail(h, "ada", "Fail", "seats"))
 	}
+
 	if d.take != nil {
 		h.requireHidden(fmt.Sprint(seats), d.take(h, "ada"))
 		require.Contains(h, d.take(h, "boss"), fmt.Sprint(seats))
@@ -214,35 +232,42 @@ func aFailingView(h *house, d door) {
 	if d.page == nil {
 		return
 	}
+
 	require.NoError(h, vault.Notes.At(h.silo, "ada").Add(h.Context(), vault.Secret))
 	require.Eventually(h, func() bool {
 		_, err := dataflow.On(h.silo, vault.Book).Len(h.Context())
 		return err != nil
 	}, time.Minute, 10*time.Millisecond)
+
 	h.requireHidden(vault.Secret, d.page(h, "bob"))
 }
 
 func TestEventsCountAsWritten(t *testing.T) {
 	t.Parallel()
+
 	h := newHouse(t)
 	var err error
 	for i := 0; i < 10 && err == nil; i++ {
 		err = vault.Posts.On(h.online("poster")).Publish(t.Context(), strings.Repeat("x", 600))
 	}
+
 	require.ErrorAs(t, err, new(*grains.OverQuota))
 	require.Contains(t, h.ask(h.api, "poster", "POST", "/streams/posts", []byte(`"`+strings.Repeat("x", 600)+`"`)), "OverQuota")
 }
 
 func TestARepetitionGetsItsAnswerAfterItsRightIsGone(t *testing.T) {
 	t.Parallel()
+
 	h := newHouse(t)
 	all := func(key string) (answers string) {
 		for _, count := range []int{1, 900} {
-			body, key := fmt.Appendf(nil, `{"lines":%s}`, linesJSON(count)), fmt.Sprint(key, count)
+			body := fmt.Appendf(nil, `{"lines":%s}`, linesJSON(count))
+			key := fmt.Sprint(key, count)
 			answers += h.ask(h.api, "ada", "POST", "/grains/vault.Vault/ada/Store", body, "Idempotency-Key", key)
 			answers += h.ask(h.rpc, "ada", "POST", "/vault.Vault/Store", body, "Idempotency-Key", key, "Grain-Key", "ada")
 			answers += h.ask(h.api, "ada", "POST", "/variables/notes/ada", notesJSON(count), "Idempotency-Key", "notes"+key)
 		}
+
 		return answers
 	}
 	require.Empty(t, all("first"))
@@ -253,10 +278,13 @@ func TestARepetitionGetsItsAnswerAfterItsRightIsGone(t *testing.T) {
 
 func TestEarlyRefusalsCountAsRequests(t *testing.T) {
 	t.Parallel()
-	h, answers := newHouse(t), ""
+
+	h := newHouse(t)
+	answers := ""
 	for range 50 {
 		answers += h.ask(h.api, "hasty", "POST", "/variables/notes/ada", notesJSON(900))
 	}
+
 	require.Contains(t, answers, "OverQuota")
 }
 
@@ -290,22 +318,30 @@ func (s stalled) Read([]byte) (int, error) {
 
 func TestABodyInChunksCountsAsWhatHasCome(t *testing.T) {
 	t.Parallel()
-	h, end := newHouse(t), stalled{new(sync.WaitGroup), make(chan struct{})}
+
+	h := newHouse(t)
+	end := stalled{new(sync.WaitGroup), make(chan struct{})}
 	const calls = 100
 	codes := make(chan int, calls)
 	for range calls {
 		end.reached.Add(1)
 		go func() {
-			r, w := httptest.NewRequest("POST", "/variables/notes/strict", io.MultiReader(bytes.NewReader(notesJSON(1)), end)), httptest.NewRecorder()
+			r := httptest.NewRequest("POST", "/variables/notes/strict", io.MultiReader(bytes.NewReader(notesJSON(1)), end))
+			w := httptest.NewRecorder()
 			r.Header.Set("Authorization", "Bearer strict")
-			if h.api.ServeHTTP(w, r); w.Code == 429 {
+			h.api.ServeHTTP(w, r)
+
+			if w.Code == 429 {
 				end.reached.Done()
 			}
+
 			codes <- w.Code
 		}()
 	}
+
 	end.reached.Wait()
 	close(end.goOn)
+
 	for range calls {
 		require.Equal(t, 204, <-codes)
 	}
@@ -313,6 +349,7 @@ func TestABodyInChunksCountsAsWhatHasCome(t *testing.T) {
 
 func TestGRPCUnpacksNoMoreThanTheLimit(t *testing.T) {
 	t.Parallel()
+
 	h := newHouse(t)
 	send := func(plain []byte, tail string) string {
 		var packed bytes.Buffer
@@ -357,6 +394,7 @@ func TestAGRPCStreamEndsWithItsReader(t *testing.T) {
 
 func TestGRPCSaysWhetherTheSiloServes(t *testing.T) {
 	t.Parallel()
+
 	h := newHouse(t)
 	check := func(service string) string {
 		return h.ask(h.rpc, "bad", "POST", "/grpc.health.v1.Health/Check", fmt.Appendf(nil, `{"service":%q}`, service))

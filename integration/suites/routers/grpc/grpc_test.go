@@ -42,6 +42,7 @@ func startRPC(t *testing.T, join string, serve ...string) rpcSilo {
 		QuotaOf: func(principal string) silo.Quota { return map[string]silo.Quota{"hasty": {Rate: 1}}[principal] },
 	})
 	require.NoError(t, err)
+
 	api := s.API(site.Who, silo.APIConfig{Serve: serve, Origins: []string{"https://shop.example"}})
 	handler, err := grpcapi.New(api, grpcapi.Config{Grains: web.Grains(), Protos: []string{webProto(t)}, Reflection: true, MaxMessage: 10_000})
 	require.NoError(t, err)
@@ -52,6 +53,7 @@ func startRPC(t *testing.T, join string, serve ...string) rpcSilo {
 	server.Start()
 	t.Cleanup(server.Close)
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
+
 	return rpcSilo{s, server}
 }
 
@@ -69,13 +71,16 @@ func (s rpcSilo) grpcurl(t *testing.T, method, key, request string, flags ...str
 func (s rpcSilo) send(t *testing.T, verb, method, body string, headers ...string) *http.Response {
 	r, err := http.NewRequestWithContext(t.Context(), verb, s.server.URL+"/"+method, strings.NewReader(body))
 	require.NoError(t, err)
+
 	for _, header := range append([]string{"Content-Type: application/json"}, headers...) {
 		name, value, _ := strings.Cut(header, ": ")
 		r.Header.Set(name, value)
 	}
+
 	response, err := s.server.Client().Do(r)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = response.Body.Close() })
+
 	return response
 }
 
@@ -99,7 +104,8 @@ func TestGRPCAndConnect(t *testing.T) {
 			require.Equal(t, `{"value":"70"}`, s.grpcurl(t, "web.Account/Deposit", "ada", `{"amount":70}`, "-H", "idempotency-key: first"))
 		}
 		require.Equal(t, `{"value":"70"}`, a.grpcurl(t, "web.Account/Balance", "ada", `{}`, "-import-path", "../../../internal/web", "-proto", "web.proto"))
-		require.Regexp(t, `FailedPrecondition.*lacks30.*"data":"{\\"lacks\\":30}","fate":"run".*web.TooPoor`, a.grpcurl(t, "web.Account/Purchase", "ada", `{"item":"tea","price":100}`))
+		require.Regexp(t, `FailedPrecondition.*lacks30.*"data":"{\\"lacks\\":30}","fate":"run".*web.TooPoor`,
+			a.grpcurl(t, "web.Account/Purchase", "ada", `{"item":"tea","price":100}`))
 		const parcel = `{"name":"ä","big":"9007199254740993","sent":{"seconds":"1"},"cards":[{},{"open":true}],"counts":[{"key":{"value":"a"},"value":{}}],"note":{}}`
 		require.Equal(t, parcel, a.grpcurl(t, "web.Room/Echo", "lobby", parcel))
 		require.Equal(t, `{"value":"1"}{"value":"2"}{"value":"3"}`, a.grpcurl(t, "web.Room/Count", "lobby", `{"n":3}`))
@@ -111,7 +117,8 @@ func TestGRPCAndConnect(t *testing.T) {
 		require.Equal(t, `{"value":["ada","../ä&?%"]}`, a.post(t, "web.Room/Who", `{}`, key, "Authorization: Bearer ada"))
 		require.Equal(t, `{}`, a.post(t, "web.Room/Poke", `{}`, lobby, "Content-Type: application/json; charset=utf-8"))
 		require.Equal(t, "\x08\x02", a.post(t, "web.Room/Knock", "", "Grain-Key: door", "Content-Type: application/proto"))
-		require.Regexp(t, "\x08\x04.*grpc-status:0", a.post(t, "web.Room/Knock", "\x00\x00\x00\x00\x00", "Grain-Key: door", "Content-Type: application/grpc-web"))
+		require.Regexp(t, "\x08\x04.*grpc-status:0",
+			a.post(t, "web.Room/Knock", "\x00\x00\x00\x00\x00", "Grain-Key: door", "Content-Type: application/grpc-web"))
 		require.Contains(t, a.post(t, "web.Room/Knock", `{"millis":2000}`, "Grain-Key: slow", "Connect-Timeout-Ms: 1"), "deadline_exceeded")
 	})
 
@@ -142,7 +149,8 @@ func TestGRPCAndConnect(t *testing.T) {
 
 	t.Run("a stream that is cut does not end well", func(t *testing.T) {
 		const request = `{"n":100000,"millis":10}`
-		body := a.send(t, http.MethodPost, "web.Room/Count", "\x00\x00\x00\x00"+string(rune(len(request)))+request, lobby, "Content-Type: application/connect+json").Body
+		body := a.send(t, http.MethodPost, "web.Room/Count", "\x00\x00\x00\x00"+string(rune(len(request)))+request,
+			lobby, "Content-Type: application/connect+json").Body
 		require.NoError(t, a.Stop(context.Background()))
 		all, err := io.ReadAll(body)
 		require.NoError(t, err)

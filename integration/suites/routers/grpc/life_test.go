@@ -35,17 +35,21 @@ func doorsOf(t *testing.T, s *silo.Silo, kinds []grains.Kind) doors {
 func (d doors) call(method, grain, once string, n int64, further ...byte) string {
 	message := append(binary.AppendVarint([]byte{8}, n), further...)
 	r := httptest.NewRequest(http.MethodPost, "/web."+method, strings.NewReader(fmt.Sprintf("\x00\x00\x00\x00%c%s", len(message), message)))
-	r.ProtoMajor, r.Header = 2, http.Header{"Content-Type": {"application/grpc"}, "Grain-Key": {grain}}
+	r.ProtoMajor = 2
+	r.Header = http.Header{"Content-Type": {"application/grpc"}, "Grain-Key": {grain}}
 	if once != "" {
 		r.Header.Set("Idempotency-Key", once)
 	}
+
 	answer := httptest.NewRecorder()
-	if d.rpc.ServeHTTP(answer, r); answer.Code != http.StatusOK {
+	d.rpc.ServeHTTP(answer, r)
+	if answer.Code != http.StatusOK {
 		return http.StatusText(answer.Code)
 	}
 	if code := answer.Result().Trailer.Get("Grpc-Status"); code != "0" {
 		return "code " + code
 	}
+
 	const frameAndTag = 6
 	result, _ := binary.Varint(answer.Body.Bytes()[frameAndTag:])
 	return fmt.Sprint(result)
@@ -60,7 +64,8 @@ func TestGRPCInTheLifeOfACluster(t *testing.T) {
 		at := func(i int) doors { return doorsOf(t, c.Silo(i), web.Grains()) }
 		first, second := at(0), at(1)
 		require.Equal(t, "5", first.call(deposit, "ada", "k1", 5))
-		byJSON, answer := httptest.NewRequest(http.MethodPost, "/grains/web.Account/ada/Deposit", strings.NewReader("[5]")), httptest.NewRecorder()
+		byJSON := httptest.NewRequest(http.MethodPost, "/grains/web.Account/ada/Deposit", strings.NewReader("[5]"))
+		answer := httptest.NewRecorder()
 		byJSON.Header.Set("Idempotency-Key", "k1")
 		second.api.ServeHTTP(answer, byJSON)
 		require.Equal(t, "5\n", answer.Body.String(), "the API has the same keys")
@@ -112,11 +117,13 @@ func TestGRPCInTheLifeOfACluster(t *testing.T) {
 
 func TestGRPCRefusesMethodsWithHiddenFields(t *testing.T) {
 	t.Parallel()
+
 	schema := web.GrainSchema()
 	schema.Types["Tree"] = wire.TypeSchema{Class: "struct", Fields: []wire.FieldSchema{
 		{Number: 1, Name: "Children", Type: "[]Tree"}, {Number: 2, Name: "Hash", Type: "string", JSON: "-"},
 	}}
 	schema.Types["[]Tree"] = wire.TypeSchema{Class: "slice", Of: []string{"Tree"}}
+
 	for _, i := range schema.Interfaces {
 		for at := range i.Methods {
 			switch m := &i.Methods[at]; m.Name {
@@ -127,16 +134,19 @@ func TestGRPCRefusesMethodsWithHiddenFields(t *testing.T) {
 			}
 		}
 	}
+
 	var called []string
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		called = append(called, r.URL.Path)
 		_, _ = w.Write([]byte("7"))
 	})
+
 	rpc, err := grpcapi.New(api, grpcapi.Config{Grains: wire.WithSchema(schema, web.Grains()), Protos: []string{webProto(t)}})
 	require.NoError(t, err)
 	const unimplemented = "code 12"
 	for method, want := range map[string]string{"Account/Deposit": unimplemented, "Account/Balance": unimplemented, "Room/Knock": "7"} {
 		require.Equal(t, want, doors{api, rpc}.call(method, "ada", "", 1), method)
 	}
+
 	require.Equal(t, []string{"/grains/web.Room/-/Knock"}, called)
 }

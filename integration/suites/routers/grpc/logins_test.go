@@ -29,6 +29,7 @@ func TestGRPCChecksTokensAndRoles(t *testing.T) {
 		Rules: []rules.Rule{rules.CallAll(vault.GetVault, rules.Role[string]("admin"))},
 	}))
 	defer s.Stop(context.Background())
+
 	provider := must(logintest.New(logintest.Config{Issuer: issuer}))
 	l := must(login.New(s, login.Config{Issuer: issuer, Audience: "shop", Client: provider.Client()}))
 	proto := string(must(os.ReadFile("../../../internal/vault/vault.proto")))
@@ -41,6 +42,7 @@ func TestGRPCChecksTokensAndRoles(t *testing.T) {
 	good := provider.Token("shop", admin)
 	require.Empty(t, store(good))
 	require.Contains(t, store(provider.Token("shop", logintest.User{Name: "Bob"})), `"permission_denied"`)
+
 	for name, token := range map[string]string{
 		"expired":          provider.Token("shop", logintest.User{Name: "Ada", Roles: admin.Roles, Expires: time.Now().Add(-time.Minute)}),
 		"unsigned":         base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(good, ".")[1] + ".",

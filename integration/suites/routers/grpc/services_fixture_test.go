@@ -99,7 +99,8 @@ func script(key int64, failure string, count int32) *pb.Script {
 // drain returns the number of a stream's messages, and its error.
 func drain(stream grpc.ServerStreamingClient[pb.Order], err error) (count int, _ error) {
 	for err == nil {
-		if _, err = stream.Recv(); err == nil {
+		_, err = stream.Recv()
+		if err == nil {
 			count++
 		}
 	}

@@ -33,7 +33,8 @@ import (
 // requireStatus compares an error with what a plain gRPC server would send for a failure of package orders.
 func requireStatus(t *testing.T, failure string, err error) {
 	t.Helper()
-	want, got := status.Convert(orders.Failure(failure)).Proto(), status.Convert(err).Proto()
+	want := status.Convert(orders.Failure(failure)).Proto()
+	got := status.Convert(err).Proto()
 	require.True(t, proto.Equal(want, got), "%s: want %v, got %v", failure, want, got)
 }
 
@@ -45,7 +46,9 @@ func TestStatusesSurviveEveryHop(t *testing.T) {
 		ctx := withMetadata(t, "grain-key", "feed")
 
 		for i := range 3 {
-			grain, feed, client := orders.GetOrders(c.Silo(i), 7), orders.GetFeed(c.Silo(i), "feed"), dialOrders(t, c.Silo(i))
+			grain := orders.GetOrders(c.Silo(i), 7)
+			feed := orders.GetFeed(c.Silo(i), "feed")
+			client := dialOrders(t, c.Silo(i))
 
 			for _, failure := range []string{"status", "wrapped", "sentinel", "struct"} {
 				request := script(7, failure, 2)
@@ -102,7 +105,8 @@ func TestStatusesHideAddressesFromUntrustedCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 1, orders.Grains())
-		client, bySession := dialOrders(t, c.Silo(0)), orders.GetOrders(dialSession(t, c.Silo(0)), 7)
+		client := dialOrders(t, c.Silo(0))
+		bySession := orders.GetOrders(dialSession(t, c.Silo(0)), 7)
 		request := script(7, "address", 1)
 
 		all := make([]error, 4)
@@ -231,7 +235,8 @@ func TestServicesKeepRulesAndLimits(t *testing.T) {
 				return map[string]silo.Quota{"9": {Memory: strictMemory}}[principal]
 			},
 		})
-		client, ctx := dialOrders(t, c.Silo(0)), withMetadata(t, "authorization", "Bearer 7", "grain-key", "7", "x-order", "7")
+		client := dialOrders(t, c.Silo(0))
+		ctx := withMetadata(t, "authorization", "Bearer 7", "grain-key", "7", "x-order", "7")
 
 		for _, size := range []int{1, 100_000} {
 			voucher := &pb.Order_Voucher{Voucher: make([]byte, size)}
@@ -345,7 +350,12 @@ func TestMessagesAsStandardJSON(t *testing.T) {
 		require.Equal(t, "null\n", postJSON(api, place, `[null]`))
 		require.Contains(t, postJSON(api, "/grains/orders.Orders/7/List", `{"request": {"count": 2}}`), "data: {\"value\":{\"orderId\":\"1\"}}\n\n")
 
-		for _, invalid := range []string{`{"ordrId": 1}`, `{"stage": "LOST"}`, `"CAE="`, strings.Repeat(`{"replaces":`, 200) + "{}" + strings.Repeat("}", 200)} {
+		for _, invalid := range []string{
+			`{"ordrId": 1}`,
+			`{"stage": "LOST"}`,
+			`"CAE="`,
+			strings.Repeat(`{"replaces":`, 200) + "{}" + strings.Repeat("}", 200),
+		} {
 			require.Regexp(t, `"status":400.*"fate":"not-run","field":"order`, postJSON(api, place, `{"order": `+invalid+`}`))
 		}
 	})

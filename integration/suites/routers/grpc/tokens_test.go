@@ -20,10 +20,12 @@ import (
 // depositWith makes a call with the metadata martinelli-session. It returns the status code, and the metadata of the answer.
 func (d doors) depositWith(tokens ...string) (code, next string) {
 	r := httptest.NewRequest(http.MethodPost, "/web.Account/Deposit", strings.NewReader(framed("\x08\x02")))
-	r.ProtoMajor, r.Header = 2, http.Header{"Content-Type": {"application/grpc"}, "Grain-Key": {"ada"}, "Martinelli-Session": tokens}
+	r.ProtoMajor = 2
+	r.Header = http.Header{"Content-Type": {"application/grpc"}, "Grain-Key": {"ada"}, "Martinelli-Session": tokens}
 	answer := httptest.NewRecorder()
 	d.rpc.ServeHTTP(answer, r)
 	result := answer.Result()
+
 	// A call that is refused before its message was read has its status among the headers.
 	return result.Header.Get("Grpc-Status") + result.Trailer.Get("Grpc-Status"), result.Header.Get("Martinelli-Session")
 }
@@ -35,7 +37,8 @@ func TestGRPCCarriesSessionTokens(t *testing.T) {
 		titles := slices.DeleteFunc(lastwriter.Shared(), func(k grains.Kind) bool { return k.Name() != lastwriter.Titles.Name })
 		kinds := slices.Concat(web.Grains(), titles)
 		r := graintest.StartRegions(t, graintest.Config{Grains: kinds}, "eu", "us")
-		eu, us := doorsOf(t, r.Region("eu").Silo(0), kinds), doorsOf(t, r.Region("us").Silo(0), kinds)
+		eu := doorsOf(t, r.Region("eu").Silo(0), kinds)
+		us := doorsOf(t, r.Region("us").Silo(0), kinds)
 		write := func(value string) (token string) {
 			require.NoError(t, lastwriter.Titles.At(r.Region("eu"), "form").Set(t.Context(), value))
 			code, token := eu.depositWith("new")

@@ -38,14 +38,17 @@ var suggest = dataflow.ForEach("suggest", Liked, func(ctx context.Context, t *da
 	if err != nil {
 		return err
 	}
+
 	liked, err := Liked.At(t, user).All(ctx)
 	if err != nil {
 		return err
 	}
+
 	own := map[string]bool{}
 	for thing := range liked {
 		own[thing] = true
 	}
+
 	return Suggested.At(t, user).Assign(ctx, func(yield func(string) bool) {
 		for e := range likes {
 			if !own[e.Key] && !yield(e.Key) {

@@ -37,6 +37,7 @@ func serve(ctx context.Context, p *child.Parent) error {
 			return nil
 		},
 	}
+
 	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
 		if err := rig.ServeHTTP(p, "ws", s.Edges(rig.Bearer)); err != nil {
 			return err

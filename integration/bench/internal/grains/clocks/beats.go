@@ -58,7 +58,9 @@ func (h *Hearing) Add(sent int64) {
 	delay := time.Since(time.Unix(0, sent))
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.delays = append(h.delays, float64(delay)); len(h.delays) == h.wanted {
+
+	h.delays = append(h.delays, float64(delay))
+	if len(h.delays) == h.wanted {
 		close(h.enough)
 	}
 }
@@ -67,18 +69,28 @@ func (h *Hearing) Add(sent int64) {
 func (h *Hearing) Take(ctx context.Context, n int) (all []float64, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if len(h.delays) < n {
-		h.wanted, h.enough = n, make(chan struct{})
+		h.wanted = n
+		h.enough = make(chan struct{})
 		h.mu.Unlock()
+
 		select {
 		case <-h.enough:
 		case <-time.After(time.Minute):
 		case <-ctx.Done():
 		}
+
 		h.mu.Lock()
 	}
-	if all, h.delays, h.wanted = h.delays, nil, 0; len(all) != n {
+
+	all = h.delays
+	h.delays = nil
+	h.wanted = 0
+
+	if len(all) != n {
 		return nil, fmt.Errorf("%d events of %d have arrived", len(all), n)
 	}
+
 	return all, nil
 }

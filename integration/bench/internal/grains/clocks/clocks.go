@@ -67,7 +67,11 @@ var Strikes = &Record{}
 func (r *Record) Begin(period time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.period, r.last, r.twice, r.sum = period, map[int64]time.Time{}, map[int64]int{}, Sum{}
+
+	r.period = period
+	r.last = map[int64]time.Time{}
+	r.twice = map[int64]int{}
+	r.sum = Sum{}
 }
 
 // Sum returns what happened since Begin.
@@ -82,9 +86,11 @@ func (r *Record) Sum() Sum {
 func (r *Record) add(key int64, t grains.Tick, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.period == 0 {
 		return
 	}
+
 	r.sum.Ticks++
 	r.sum.Late = append(r.sum.Late, now.Sub(t.Due))
 	last, ok := r.last[key]
@@ -93,6 +99,7 @@ func (r *Record) add(key int64, t grains.Tick, now time.Time) {
 		r.sum.MostDup = max(r.sum.MostDup, r.twice[key])
 		return
 	}
+
 	r.last[key] = t.Due
 	r.sum.Missed += int(t.Missed)
 	if ok {

@@ -52,7 +52,10 @@ type cell struct {
 //grain:pipelined
 func (c *cell) Set(ctx context.Context, n int64) error {
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
-		return c.number.Update(ctx, func(now *int64) error { *now = n; return nil })
+		return c.number.Update(ctx, func(now *int64) error {
+			*now = n
+			return nil
+		})
 	})
 }
 
@@ -64,6 +67,7 @@ func (c *cell) Fill(ctx context.Context, cells int64) error {
 				return err
 			}
 		}
+
 		return nil
 	})
 }

@@ -31,16 +31,19 @@ type writer struct {
 }
 
 func (w *writer) Write(ctx context.Context, global bool, sets []string, element int, amount int64) error {
-	family, total := LocalSets, LocalTotal
+	family := LocalSets
+	total := LocalTotal
 	if global {
 		family, total = GlobalSets, GlobalTotal
 	}
+
 	return txn.Atomic(ctx, w, func(ctx context.Context) error {
 		for _, set := range sets {
 			if err := family.At(w, set).Add(ctx, element); err != nil {
 				return err
 			}
 		}
+
 		return total.On(w).Add(ctx, amount)
 	})
 }

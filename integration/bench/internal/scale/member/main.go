@@ -28,6 +28,7 @@ func serve() error {
 		return err
 	}
 	defer node.Stop()
+
 	fmt.Println(node.Self().Addr)
 	for orders := bufio.NewScanner(os.Stdin); err == nil && orders.Scan(); {
 		if orders.Text() == "broadcast" {
@@ -35,10 +36,12 @@ func serve() error {
 				return err
 			}
 		}
+
 		err = json.NewEncoder(os.Stdout).Encode(struct {
 			overlay.Report
 			Delivered int
 		}{overlay.Report{Peer: node.Self(), Links: node.Neighbours(overlay.Everybody)}, node.Stats().Delivered})
 	}
+
 	return err
 }

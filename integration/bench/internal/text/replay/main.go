@@ -16,6 +16,7 @@ func main() {
 	if len(os.Args) != 2 {
 		log.Fatal("usage: replay SCRIPT")
 	}
+
 	b, err := os.ReadFile(os.Args[1])
 	check(err)
 	var s trace.Script
@@ -32,6 +33,7 @@ func main() {
 		r.Loads = append(r.Loads, float64(time.Since(began)))
 		r.Right = r.Right && value == "x"+s.Final
 	}
+
 	r.Saved = len(saved)
 	check(json.NewEncoder(os.Stdout).Encode(r))
 }
@@ -43,11 +45,13 @@ func check(err error) {
 }
 
 func apply(s trace.Script, transactions int) (*crdt.Text, string) {
-	text, as := crdt.NewText(), crdt.NewPen("writer", 1, 0).Draft()
+	text := crdt.NewText()
+	as := crdt.NewPen("writer", 1, 0).Draft()
 	for i := range s.Ends[transactions-1] {
 		_, err := text.Splice(as, s.At[i], s.Delete[i], s.Insert[i])
 		check(err)
 	}
+
 	return text, text.Value()
 }
 

@@ -21,6 +21,7 @@ func (t Trace) Script() Script {
 		}
 		s.Ends = append(s.Ends, len(s.At))
 	}
+
 	return s
 }
 

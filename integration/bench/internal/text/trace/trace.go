@@ -41,13 +41,16 @@ func Read(file string) (t Trace, _ error) {
 		return t, fmt.Errorf("%w: copy it there from https://github.com/josephg/editing-traces", err)
 	}
 	defer f.Close()
+
 	plain, err := gzip.NewReader(f)
 	if err == nil {
 		err = json.NewDecoder(plain).Decode(&t)
 	}
+
 	if err != nil {
 		return t, fmt.Errorf("%s: %w", file, err)
 	}
+
 	return t, nil
 }
 
@@ -59,6 +62,7 @@ func (t Trace) First(n int) Trace {
 			text = slices.Replace(text, p.At, p.At+p.Delete, []rune(p.Insert)...)
 		}
 	}
+
 	return Trace{t.Transactions[:n], string(text)}
 }
 
@@ -72,5 +76,6 @@ func (t Trace) Seen() [][2]int {
 			seen[i] = [2]int{max(seen[i][0], with[0]), max(seen[i][1], with[1])}
 		}
 	}
+
 	return seen
 }

@@ -80,12 +80,14 @@ func (m *member) Rounds(ctx context.Context) (rounds []int64, _ error) {
 		n, _ := strconv.ParseInt(text, 10, 64) // anything else shows as 0
 		rounds = append(rounds, n)
 	}
+
 	return rounds, err
 }
 
 //grain:subscribe Visits
 func (m *member) OnVisit(ctx context.Context, v Visit, _ stream.Position) error {
-	m.visits.Value, m.limit.Value = probe.With(m.visits.Value, v.Round), v.Round
+	m.visits.Value = probe.With(m.visits.Value, v.Round)
+	m.limit.Value = v.Round
 	return errors.Join(m.visits.Save(ctx), m.limit.Save(ctx))
 }
 

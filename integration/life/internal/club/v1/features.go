@@ -31,11 +31,13 @@ func Features() []probe.Feature {
 			if err != nil {
 				return nil, err
 			}
+
 			for c := range cards {
 				if c.Owner == u.Key {
 					rounds = append(rounds, int64(c.Round))
 				}
 			}
+
 			return probe.Sorted(slices.Values(rounds), nil)
 		},
 	}, {
@@ -48,11 +50,13 @@ func Features() []probe.Feature {
 			if err != nil {
 				return nil, err
 			}
+
 			for c := range cards {
 				if c.Owner == u.Key {
 					rounds = probe.With(rounds, int64(c.Round)) // a Write may be repeated
 				}
 			}
+
 			return rounds, nil
 		},
 	}, {
@@ -88,6 +92,7 @@ func Features() []probe.Feature {
 					return err
 				}
 			}
+
 			return Join.At(u, fmt.Sprint(u.Round())).Start(ctx, Application{Key: "joined", Round: u.Round()})
 		},
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) { return GetMember(u, "joined").Rounds(ctx) },

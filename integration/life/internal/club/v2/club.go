@@ -106,7 +106,10 @@ type patron struct {
 
 func (p *patron) Enter(ctx context.Context, round int64) error {
 	return txn.Atomic(ctx, p, func(ctx context.Context) error {
-		return p.record.Update(ctx, func(r *Record) error { r.Rounds = probe.With(r.Rounds, round); return nil })
+		return p.record.Update(ctx, func(r *Record) error {
+			r.Rounds = probe.With(r.Rounds, round)
+			return nil
+		})
 	})
 }
 

@@ -28,11 +28,13 @@ func Features() []probe.Feature {
 			if err != nil {
 				return nil, err
 			}
+
 			for c := range cards {
 				if c.Holder == u.Key {
 					rounds = append(rounds, c.Round)
 				}
 			}
+
 			return probe.Sorted(slices.Values(rounds), nil)
 		},
 	}, {
@@ -45,11 +47,13 @@ func Features() []probe.Feature {
 			if err != nil {
 				return nil, err
 			}
+
 			for c := range cards {
 				if c.Holder == u.Key {
 					rounds = probe.With(rounds, c.Round) // a Write may be repeated
 				}
 			}
+
 			return rounds, nil
 		},
 	}, {
@@ -85,6 +89,7 @@ func Features() []probe.Feature {
 					return err
 				}
 			}
+
 			return Join.At(u, fmt.Sprint(u.Round())).Start(ctx, Application{Key: "joined", Round: u.Round()})
 		},
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) { return GetPatron(u, "joined").Rounds(ctx) },

@@ -77,6 +77,7 @@ func (l *list) WalkPlanned(ctx context.Context, steps []Step) ([]Step, error) {
 			plan = append(plan, GetList(l, steps[i].Key))
 		}
 	}
+
 	return txn.PlannedValue(ctx, l, plan, func(ctx context.Context) ([]Step, error) { return l.Walk(ctx, steps) })
 }
 
@@ -93,14 +94,18 @@ func (l *list) Walk(ctx context.Context, steps []Step) ([]Step, error) {
 			default:
 				s.Read, err = l.elements.Read(ctx)
 			}
+
 			if err == nil && s.Decline {
 				err = ErrDeclined
 			}
+
 			if err != nil {
 				return nil, err
 			}
+
 			done = append(done, s)
 		}
+
 		return done, nil
 	})
 }

@@ -37,7 +37,12 @@ type account struct {
 //grain:pipelined
 func (a *account) Change(ctx context.Context, by int64) (int64, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (now int64, err error) {
-		err = a.balance.Update(ctx, func(b *int64) error { *b += by; now = *b; return nil })
+		err = a.balance.Update(ctx, func(b *int64) error {
+			*b += by
+			now = *b
+			return nil
+		})
+
 		return now, err
 	})
 }

@@ -2,7 +2,7 @@
 // import Martinelli.
 //
 // The model walks through the steps sequentially. At each step it computes the outcomes that the rules allow, checks that the
-// recorded outcome is one of them, and continues with that one. It has no clock: a record says whether its deadline had passed.
+// recorded outcome is one of them, and continues with that one. It has no clock: a record reports whether its deadline had passed.
 // At the end it compares the stored effects with those of the steps that have succeeded.
 package model
 

@@ -46,6 +46,7 @@ func (c *checker) write(f frame, record *program.Record, effect program.Effect) 
 		if may {
 			expected.most++
 		}
+
 		c.effects[effect] = expected
 	})
 }

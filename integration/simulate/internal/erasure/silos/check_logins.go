@@ -24,7 +24,8 @@ func (a loginAttempt) String() string {
 // begin notes if the login may give the person a second principal. That is so in a region that has yet to get the principal
 // from the cluster that made it.
 func (a loginAttempt) begin() {
-	p, w := a.person, a.person.w
+	p := a.person
+	w := a.person.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -54,7 +55,8 @@ func (p *person) principalNamed(name string) *principal {
 
 // checkPrincipal checks the answer of a login that has succeeded, and records it.
 func (a loginAttempt) checkPrincipal(name string) *principal {
-	p, w := a.person, a.person.w
+	p := a.person
+	w := a.person.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
