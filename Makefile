@@ -349,8 +349,9 @@ RACE_HOSTS = ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
 lint-in = check=$$($(GO) tool -n staticcheck) && for module in $(1); do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
 
 .PHONY: lint
-lint: ## check formatting, vet, staticcheck, and that generated code is fresh
+lint: ## check formatting, layout, vet, staticcheck, and that generated code is fresh
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
+	$(GO) test -vet=off -count=1 integration/layout_test.go
 	$(GO) vet ./...
 	$(GO) tool staticcheck -tags faults ./...
 	$(call inside,$(GO) vet)
