@@ -126,6 +126,11 @@ func (p *process) close() {
 	p.end()
 	p.machine.noteConnection()
 
+	// The checkers can read a closed host's variables only if they are in memory.
+	for _, wr := range p.w.writes() {
+		p.machine.holds(wr)
+	}
+
 	if err := p.host.Close(); err != nil && !crashed {
 		p.w.Fail("silos", "%v cannot close its store: %v", p.Run, err)
 	}
