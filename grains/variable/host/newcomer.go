@@ -181,8 +181,13 @@ func (kc *keeperChange) sources(at *placement, replicas []view.Member, id wire.I
 		}
 	}
 
-	suffice := len(replicas) == 0 || fetched+len(sources) > 0
-	if suffice && !kc.hidesKeepers || faults.Is(faults.AskKeepers) {
+	orphaned = len(replicas) > 0 && fetched+len(sources) == 0
+	if kc.hidesKeepers {
+		// The keepers are asked in addition to the earlier replicas, because the wait for keepers ends after askKeepersTime.
+		hasQuorum := len(sources) == 0 || fetched > len(replicas)/2
+		orphaned = hasQuorum || slices.Contains(sources, at.self)
+	}
+	if !orphaned || faults.Is(faults.AskKeepers) {
 		return sources, fetched, false
 	}
 

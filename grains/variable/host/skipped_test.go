@@ -100,3 +100,28 @@ func TestAReplicaCatchesUpIfASiloCameAndWentInSkippedViews(t *testing.T) {
 		w.requireRefusedUntilHealed(t, w.start(2), id)
 	})
 }
+
+// The wait for the other keepers has a time limit. The wait for the earlier replicas has none.
+func TestANewReplicaThatSkippedViewsStillWaitsForTheEarlierReplicas(t *testing.T) {
+	t.Parallel()
+
+	simulate(t, 3, func(t *testing.T, w *world) {
+		id := w.rankedVariable(2, 0, 1)
+		w.silent(true)
+		w.setState(2, view.Joining, false)
+		w.setState(1, view.Joining, false)
+		w.serves(w.host(0), id, "")
+		require.NoError(t, w.host(0).Mutate(t.Context(), id, add("a")))
+		time.Sleep(time.Second) // node 2 stores the keepers
+
+		w.close(2)
+		w.partition(0)
+		w.setState(1, view.Dead, false)
+		w.setState(2, view.Active, false)
+		returned := w.reopen(2)
+
+		refused(t, returned, id)
+		time.Sleep(2 * askKeepersTime)
+		w.requireRefusedUntilHealed(t, returned, id)
+	})
+}
