@@ -110,14 +110,14 @@ export async function post<T = unknown>(address: string, body: unknown): Promise
   return (await response.json()) as T;
 }
 
-/** While it loads, it has neither data nor an error. After an error, it keeps the data that it had. */
+/** While the request is loading, both data and error are undefined. After an error, the previous data is kept. */
 export interface Polled<T> {
   data: T | undefined;
   error: Failure | undefined;
   reload: () => void;
 }
 
-const pauseAfterError = 2000;
+const retryDelay = 2000;
 
 /**
  * Loads an address, unless that is undefined. With every, it loads it again that many milliseconds after each answer, while the tab
@@ -141,7 +141,7 @@ export function usePoll<T>(address: string | undefined, every = 0, follow?: (add
       } catch (error) {
         if (!signal.aborted)
           setLatest((old) => ({ address, data: old?.address === address ? old.data : undefined, error: failureOf(error) }));
-        pause = Math.max(every, pauseAfterError);
+        pause = Math.max(every, retryDelay);
       }
       const whenVisible = () => {
         if (document.hidden) document.addEventListener("visibilitychange", whenVisible, { once: true, signal });

@@ -68,7 +68,7 @@ export function Reminders({ kind, list, group }: { kind: string; list: string; g
     url("api/reminders", { kind, list, after: useRoute().query.after }),
     every,
   );
-  const [doomed, setDoomed] = useState<Reminder>();
+  const [reminderToCancel, setReminderToCancel] = useState<Reminder>();
   const areCalls = page.data?.rows[0]?.is === "durable call";
   return (
     <>
@@ -102,7 +102,7 @@ export function Reminders({ kind, list, group }: { kind: string; list: string; g
                   </td>
                   <td class="actions">
                     {changes && r.is === "reminder" && (
-                      <button class="link danger" onClick={() => setDoomed(r)}>
+                      <button class="link danger" onClick={() => setReminderToCancel(r)}>
                         Cancel
                       </button>
                     )}
@@ -114,16 +114,16 @@ export function Reminders({ kind, list, group }: { kind: string; list: string; g
           </>
         )}
       </Loaded>
-      {doomed && (
+      {reminderToCancel && (
         <Dialog
           title="Cancel the reminder"
           action="Cancel reminder"
           isDangerous
-          onSubmit={() => post("api/cancel-reminder", doomed).finally(page.reload)}
-          onClose={() => setDoomed(undefined)}
+          onSubmit={() => post("api/cancel-reminder", reminderToCancel).finally(page.reload)}
+          onClose={() => setReminderToCancel(undefined)}
         >
-          <code>{doomed.state}</code> will not be called on <code>{`${doomed.kind}/${doomed.key}`}</code>, unless the application sets the
-          reminder again.
+          <code>{reminderToCancel.state}</code> will not be called on <code>{`${reminderToCancel.kind}/${reminderToCancel.key}`}</code>,
+          unless the application sets the reminder again.
         </Dialog>
       )}
     </>

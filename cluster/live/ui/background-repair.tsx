@@ -21,13 +21,13 @@ type Readers = RefObject<Map<string, () => Json>>;
 
 const asJson: Form = { columns: [{ type: "json" }], zero: null };
 
-/** A run may have its values in an earlier version of their type, which the form does not describe. */
+/** Falls back to a JSON form if the run stores its value in an earlier version of the type, which the form does not describe. */
 const formFor = (form: Form | undefined, value: Json) => (form?.columns.every((c) => valueAt(value, c.path) !== undefined) ? form : asJson);
 
 const readAll = (readers: Readers, names: string[]) =>
   Object.fromEntries(names.map((name) => [name, readers.current.get(name)?.() ?? null]));
 
-/** It keeps the run as it was when the dialog opened. The silo refuses the repair if the run has changed since. */
+/** The repair dialog keeps the run as it was when the dialog opened. The silo refuses the repair if the run has changed since. */
 export function Repair({ saga, send, onClose, ...latest }: Props & { stored: Stored; tag: string }) {
   const [{ stored, tag }] = useState(latest);
   const { fields, read } = useFields(formFor(saga.data, stored.data), stored.data);

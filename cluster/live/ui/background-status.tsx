@@ -1,4 +1,4 @@
-// What the lists of background work share.
+// Helpers that the lists of background work share.
 
 import { Pager } from "./parts";
 import { href, type Query, useRoute } from "./router";
@@ -49,7 +49,7 @@ export function Phase({ status: s }: { status: Status }) {
   );
 }
 
-/** Pages with the parameter after. */
+/** A pager that uses the query parameter `after`. */
 export function Pages({ next, children }: { next: string | undefined; children?: string }) {
   const { after, ...rest } = useRoute().query;
   return (

@@ -53,7 +53,7 @@ export function Calls() {
 
 interface CallProps {
   kind: Kind;
-  /** It is undefined for a saga. */
+  /** The method's name, or undefined for a saga. */
   method: string | undefined;
   form: Form;
   query: Query;

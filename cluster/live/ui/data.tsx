@@ -110,7 +110,7 @@ function rowsOf(kind: Kind, page: RowPage | KeyPage): RowPage {
   return { rows: page.keys.map((key) => ({ kind: kind.name, key: unescape(key) })), next: page.next && unescape(page.next) };
 }
 
-/** Without a state, it lists only the keys. */
+/** The table of a kind's rows. Without a state, it lists only the keys. */
 function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; query: Query }) {
   const { values, changes } = useConfig();
   const { prefix, from } = query;

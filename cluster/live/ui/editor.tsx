@@ -60,7 +60,10 @@ interface EditorProps extends FieldOptions {
   onClose: () => void;
 }
 
-/** After a conflict it shows the present value, and the next attempt applies the user's changes to that. */
+/**
+ * The dialog that adds or edits a row. After a conflict it shows the current value, and the next attempt applies the user's changes to that
+ * value.
+ */
 export function Editor({ form, row, isNew, keyForm, reread, save = (r) => post("api/put", r), onClose, ...options }: EditorProps) {
   const [base, setBase] = useState(row);
   const [key, setKey] = useState(row.key);

@@ -20,7 +20,7 @@ interface Props {
 }
 
 const pageSize = 50;
-const pauseBetweenPolls = 500;
+const pollInterval = 500;
 const follow = (address: string, last: Page) => `${address}&after=${encodeURIComponent(last.position)}`;
 
 const addressOf = (kind: Kind, key: string | undefined, q: object) => url("api/entries", { kind: kind.name, key, q: JSON.stringify(q) });
@@ -34,13 +34,13 @@ export const titleOf = (kind: Kind, column: Column) => fieldOf(kind, column).rep
 /** Bytes are shown as text too, but have no words. */
 const isString = (column: Column) => column.type === "text" && column.hasWords === true;
 
-/** Returns the key of the group of a view's row. A key that is no string is JSON. */
+/** Returns the key of the group of a view's row. A key that is not a string is JSON. */
 function groupOf(columns: Column[], row: Row): string {
   const key = valueAt(row.value, ["value", "key"]);
   return columns.some((c) => nameOf(c) === "value.key" && isString(c) && !c.optional) ? (key as string) : JSON.stringify(key);
 }
 
-/** Returns the parameter of the address that has the filter of a column. */
+/** Returns the name of the URL parameter that holds a column's filter. */
 const filterOf = (column: Column) => `where.${nameOf(column)}`;
 
 const operators: Record<string, string> = { "=": "eq", "!=": "ne", "<": "lt", "<=": "le", ">": "gt", ">=": "ge" };
@@ -67,7 +67,7 @@ function queryOf(kind: Kind, columns: Column[], query: Query): object {
   return { where: and.length > 0 ? { and } : undefined, order, size: pageSize, after: query.after };
 }
 
-/** It first loads the columns, because the query depends on their types. */
+/** The table of entries. It loads the columns first, because the query depends on their types. */
 export function Entries({ kind, query }: Props) {
   const form = usePoll<Form>(addressOf(kind, query.key, { size: 1 }));
   return <Loaded from={form}>{(loaded) => <LiveTable kind={kind} query={query} form={loaded} />}</Loaded>;
@@ -80,14 +80,14 @@ function LiveTable({ kind, query, form }: Props & { form: Form }) {
   const [showsFilters, setShowsFilters] = useState(isFiltered);
   const canAdd = useConfig().changes && kind.is !== "view";
   const isMap = kind.lattice === "Map";
-  let address, mistake;
+  let address, filterError;
   try {
     address = addressOf(kind, query.key, queryOf(kind, columns, query));
   } catch (error) {
-    mistake = failureOf(error);
+    filterError = failureOf(error);
   }
-  const page = usePoll(address, pauseBetweenPolls, follow);
-  const error = mistake ?? page.error;
+  const page = usePoll(address, pollInterval, follow);
+  const error = filterError ?? page.error;
   const at = (changes: Query) => href(["data", kind.name], { ...query, after: undefined, ...changes });
   const search = (name: string, label: string) => (
     <Search label={label} value={query[name] ?? ""} onSearch={(text) => go(at({ [name]: text || undefined }), true)} />
@@ -97,7 +97,7 @@ function LiveTable({ kind, query, form }: Props & { form: Form }) {
     const where = { field: isMap ? "key" : "", eq: valueAt(value, [isMap ? "key" : "value"]) };
     return (await get<Page>(addressOf(kind, query.key, { where }))).rows[0];
   };
-  // The element of a set is its own key. It is added first, so that an error cannot lose it.
+  // The element of a set is its own key. The new element is added before the old one is removed, so that an error cannot lose both.
   const replaceElement = async (changed: Row) => {
     if (changed.tag === open?.row.tag && JSON.stringify(changed.value) === JSON.stringify(open?.row.value)) return;
     const { tag } = await post<{ tag?: string }>("api/put", { ...changed, tag: absent });

@@ -86,7 +86,7 @@ interface FieldProps {
   onChange: (input: Input) => void;
 }
 
-const mostLines = 10;
+const maxLines = 10;
 
 function Field({ column, label, input, isLocked, onChange }: FieldProps) {
   const { type, example } = column;
@@ -126,7 +126,7 @@ function Field({ column, label, input, isLocked, onChange }: FieldProps) {
         {chosen >= 0 ? null : type === "boolean" ? (
           <input {...common} type="checkbox" checked={input === "true"} onChange={(e) => onChange(String(e.currentTarget.checked))} />
         ) : type === "json" || type === "text" ? (
-          <textarea {...common} class={type} rows={Math.min(text.split("\n").length, mostLines)} value={text} onInput={onInput} />
+          <textarea {...common} class={type} rows={Math.min(text.split("\n").length, maxLines)} value={text} onInput={onInput} />
         ) : (
           <input
             {...common}

@@ -15,11 +15,11 @@ const steps = 250;
 export function layout(n: number, links: Link[], width: number, height: number): Point[] {
   const bodies = Array.from({ length: n }, (_, i): Body => {
     const radius = Math.sqrt((i + 0.5) / n);
-    const angle = i * 2.39996; // a sunflower
+    const angle = i * 2.39996; // the golden angle, which spreads the points evenly
     return { x: radius * Math.cos(angle), y: radius * Math.sin(angle), force: { x: 0, y: 0 } };
   });
   const springs = links.filter((l) => !l.fault);
-  const most = Math.max(1, ...springs.map(traffic));
+  const maximum = Math.max(1, ...springs.map(traffic));
   function pull(a: Body | undefined, b: Body | undefined, force: (distance: number) => number) {
     if (!a || !b) return;
     const [dx, dy] = [b.x - a.x, b.y - a.y];
@@ -33,7 +33,7 @@ export function layout(n: number, links: Link[], width: number, height: number):
   for (let step = 0; step < steps; step++) {
     for (const b of bodies) b.force = { x: -0.6 * b.x, y: -0.6 * b.y };
     for (let i = 0; i < n; i++) for (let j = 0; j < i; j++) pull(bodies[i], bodies[j], (d) => -1 / d);
-    for (const l of springs) pull(bodies[l.from], bodies[l.to], (d) => d * (0.5 + 0.3 * Math.sqrt(traffic(l) / most)));
+    for (const l of springs) pull(bodies[l.from], bodies[l.to], (d) => d * (0.5 + 0.3 * Math.sqrt(traffic(l) / maximum)));
     const limit = 0.1 * (1 - step / steps);
     for (const b of bodies) {
       const share = Math.min(0.5, limit / (Math.hypot(b.force.x, b.force.y) || 1));

@@ -6,11 +6,11 @@ import { layout, type Point } from "./overview-layout";
 import { useSize } from "./overview-size";
 import { blamedBy, type Link, type Snapshot, toneOf, type Traffic, traffic } from "./overview-snapshot";
 
-const linksShown = 60; // that work; more would hide each other
+const linksShown = 60; // Working links only. More would hide each other.
 const ratesShown = 10;
-const crowd = 16; // silos
+const crowdedSiloCount = 16; // silos
 
-/** The silo whose links are shown. Choosing it again shows all. */
+/** The selected silo, whose links are shown. Selecting it again shows all links. */
 export interface Choice {
   state: Snapshot;
   chosen: string | undefined;
@@ -27,17 +27,17 @@ export function Picture({ state: { silos, links, problems }, chosen, choose }: C
   const own = links.filter((l) => !chosen || silos[l.from]?.id === chosen || silos[l.to]?.id === chosen);
   const working = own.filter((l) => !l.fault).sort((a, b) => traffic(b) - traffic(a));
   const [shown, faulty] = [working.slice(0, linksShown), own.filter((l) => l.fault)];
-  const mostTraffic = Math.max(1, ...shown.map(traffic));
-  const mostGrains = Math.max(1, ...silos.map((s) => s.load?.grains ?? 0));
-  const [isCrowded, blamed, names] = [silos.length > crowd, blamedBy(problems), shortNames(silos.map((s) => s.addr))];
+  const maxTraffic = Math.max(1, ...shown.map(traffic));
+  const maxGrains = Math.max(1, ...silos.map((s) => s.load?.grains ?? 0));
+  const [isCrowded, blamed, names] = [silos.length > crowdedSiloCount, blamedBy(problems), shortNames(silos.map((s) => s.addr))];
 
   function line(l: Link, thickness: number, opacity: number) {
-    const says = (from: number, to: number, t: Traffic) =>
+    const describeTraffic = (from: number, to: number, t: Traffic) =>
       `${silos[from]?.addr ?? ""} → ${silos[to]?.addr ?? ""}: ${number(t.messages_per_s)} messages and ${bytes(t.bytes_per_s)} per second`;
     const [a, b] = [at(l.from), at(l.to)];
     return (
       <line x1={a.x} y1={a.y} x2={b.x} y2={b.y} class={l.fault && "faulty"} stroke-width={thickness} opacity={opacity}>
-        <title>{`${says(l.from, l.to, l.forth)}\n${says(l.to, l.from, l.back)}`}</title>
+        <title>{`${describeTraffic(l.from, l.to, l.forth)}\n${describeTraffic(l.to, l.from, l.back)}`}</title>
       </line>
     );
   }
@@ -69,12 +69,12 @@ export function Picture({ state: { silos, links, problems }, chosen, choose }: C
       </h2>
       <div ref={ref}>
         <svg id="graph" role="img" aria-label="The silos and their links. The table of silos has the same figures.">
-          {shown.map((l) => line(l, 0.6 + ((isCrowded ? 1 : 4) * traffic(l)) / mostTraffic, isCrowded ? 0.35 : 0.55))}
+          {shown.map((l) => line(l, 0.6 + ((isCrowded ? 1 : 4) * traffic(l)) / maxTraffic, isCrowded ? 0.35 : 0.55))}
           {faulty.map((l) => line(l, faulty.length > ratesShown ? 1 : 2.5, 1))}
           {shown.length <= ratesShown && shown.map((l) => label(l, "rate", number(traffic(l)) + "/s"))}
           {faulty.length <= 3 && !isCrowded && faulty.map((l) => label(l, "faulty", l.fault === "one-way" ? "lost this way" : "broken"))}
           {silos.map((s, i) => {
-            const r = (isCrowded ? 11 : 22) * Math.max(0.45, Math.sqrt((s.load?.grains ?? 0) / mostGrains));
+            const r = (isCrowded ? 11 : 22) * Math.max(0.45, Math.sqrt((s.load?.grains ?? 0) / maxGrains));
             const classes = [toneOf(s), s.voter && "voter", blamed.has(s.addr) && "blamed", s.id === chosen && "chosen"];
             return (
               <g
@@ -106,7 +106,7 @@ export function Picture({ state: { silos, links, problems }, chosen, choose }: C
 
 /** Leaves out the parts that all addresses share, where there are many or they are long. */
 function shortNames(addrs: string[]) {
-  if (addrs.length <= crowd && addrs.every((a) => a.length <= 21)) return addrs;
+  if (addrs.length <= crowdedSiloCount && addrs.every((a) => a.length <= 21)) return addrs;
   const parts = addrs.map((a) => a.split(/(?<=[.:-])|(?=[.:-])/));
   const isShared = (at: number) => parts.every((p) => p.length > 1 && p.at(at) === parts[0]?.at(at));
   while (isShared(-1)) for (const p of parts) p.pop();

@@ -79,7 +79,7 @@ function optionsOf({ format, lines }: Chart): uPlot.Options {
     legend: { markers: { stroke: (_, series) => `var(${Object.values(lines)[series - 1] ?? "--dim"})` } },
     scales: {
       x: { range: (_, first, last) => [Math.min(first, last - shortestSpan), last] },
-      y: { range: (_, __, most) => [0, most > 0 ? most * 1.1 : 1] },
+      y: { range: (_, __, maximum) => [0, maximum > 0 ? maximum * 1.1 : 1] },
     },
     axes: [
       { ...axis, size: 24, grid: { show: false }, incrs: [60, 120, 300], values: (_, ticks) => ticks.map(clock) },

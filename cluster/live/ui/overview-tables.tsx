@@ -12,7 +12,7 @@ type Cell = string | { text: string; tone?: Tone; title?: string };
 interface FiguresProps {
   id: string;
   title: string;
-  /** A heading that begins with # is that of numbers. */
+  /** A heading that begins with # marks a numeric column. */
   head: string[];
   rows: Cell[][];
   empty: string;

@@ -11,7 +11,7 @@ export interface Node {
 const [boxWidth, boxHeight, layerWidth, rowHeight] = [176, 42, 228, 54];
 const longestName = 22;
 
-/** Gives each node a layer, and the first free row from that of its first input on. Unconnected parts keep apart. */
+/** Assigns each node a layer, and the first free row at or below the row of its first input. Unconnected subgraphs do not overlap. */
 function place(nodes: Node[]) {
   const byName = new Map(nodes.map((n) => [n.name, n]));
   const places = new Map<string, { layer: number; row: number }>();

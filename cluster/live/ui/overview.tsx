@@ -14,7 +14,7 @@ import { type Gap, Gaps, Pause, useLast } from "./polling";
 import { number, seconds } from "./units";
 
 const every = 1000;
-const patience = 5000;
+const requestTimeout = 5000;
 
 /** Polls state.json. Unlike usePoll, it gives up on a request soon, because a silo that hangs is a problem to show. */
 function useSnapshot(isPaused: boolean) {
@@ -24,16 +24,16 @@ function useSnapshot(isPaused: boolean) {
     let isStopped = false;
     let timer: number | undefined;
     const poll = async (isFirst: boolean) => {
-      const began = Date.now();
+      const startTime = Date.now();
       if (isFirst || !document.hidden) {
-        const news = await get<Snapshot>("state.json", AbortSignal.timeout(patience)).then(
+        const news = await get<Snapshot>("state.json", AbortSignal.timeout(requestTimeout)).then(
           (state) => () => ({ state }),
           (error: unknown) => (old: typeof latest) => ({ ...old, failure: failureOf(error).message.slice(0, 300) }),
         );
         if (isStopped) return;
         setLatest(news);
       }
-      timer = setTimeout(() => void poll(false), Math.max(50, every - (Date.now() - began)));
+      timer = setTimeout(() => void poll(false), Math.max(50, every - (Date.now() - startTime)));
     };
     void poll(true);
     return () => {
@@ -47,7 +47,7 @@ function useSnapshot(isPaused: boolean) {
 export function Overview() {
   const [isPaused, setPaused] = useState(false);
   const { state, failure } = useSnapshot(isPaused);
-  const problems = failure === undefined ? (state?.problems ?? []) : [silence(failure)];
+  const problems = failure === undefined ? (state?.problems ?? []) : [noAnswerProblem(failure)];
   const real = problems.filter((p) => p.severity !== "note");
   const calm = state?.settled ? "All is well" : "Checking…";
   const verdict = real.length > 0 ? `${real.length} problem${real.length > 1 ? "s" : ""}` : calm;
@@ -95,7 +95,7 @@ export function Overview() {
   );
 }
 
-const silence = (failure: string): Problem => ({
+const noAnswerProblem = (failure: string): Problem => ({
   severity: "critical",
   text: "The silo that serves this page does not answer.",
   advice: `The data shown is out of date. Open the page of another silo. (${failure})`,

@@ -75,7 +75,7 @@ export function Pager({ first, next, children }: Parent & { first: string | unde
   );
 }
 
-/** Links, of which one is the present view. */
+/** Links, of which one is the current view. */
 export function Tabs({ label, tabs }: { label: string; tabs: { title: string; href: string; isCurrent: boolean }[] }) {
   return (
     <nav class="tabs" aria-label={label}>

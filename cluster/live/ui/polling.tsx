@@ -1,4 +1,4 @@
-// The parts of the views that show what all silos have done lately.
+// Components and hooks for the views that show the recent activity of all silos.
 
 import { useRef } from "preact/hooks";
 

@@ -9,7 +9,7 @@ import { url } from "./router";
 const imageTypes = /^image\/(png|jpeg|gif|webp|avif)\s*(;|$)/i;
 const largest = 10 << 20;
 
-/** It shows nothing unless the file is an image, and the settings show the contents of files. */
+/** Renders nothing unless the file is an image and the settings allow showing the contents of files. */
 export function Preview({ row }: { row: Row }) {
   const { changes } = useConfig();
   const type = valueAt(row.value, ["type"]);
@@ -17,7 +17,7 @@ export function Preview({ row }: { row: Row }) {
   return changes && isImage ? <Image key={row.tag} address={url("api/file", { kind: row.kind, key: row.key })} /> : null;
 }
 
-/** It loads the image when that scrolls into view. */
+/** Loads the image when it scrolls into view. */
 function Image({ address }: { address: string }) {
   const box = useRef<HTMLSpanElement>(null);
   const [source, setSource] = useState<string>();

@@ -10,7 +10,7 @@ import { Preview } from "./preview";
 import { go, href, type Query, url } from "./router";
 import { keyAddress, Value } from "./values";
 
-/** A record as JSON, for where it has no columns or does not fit them. */
+/** Shows a record as JSON. It is used when the record has no columns or does not fit them. */
 export function RecordValue({ row, isOld = false }: { row: Row; isOld?: boolean }) {
   return (
     <>

@@ -24,7 +24,7 @@ interface Request {
   rules?: string;
 }
 
-const mostShown = 200; // activity.Shown
+const maxShown = 200; // activity.Shown
 
 const head = ["Time", "Result", "Entry point", "Principal", "Operation", "Kind", "Key", "Method", <th class="number">Duration</th>];
 
@@ -77,7 +77,7 @@ function Log() {
                 <Entry key={`${r.at} ${r.silo ?? ""} ${r.op} ${r.key ?? ""}`} request={r} />
               ))}
             </Table>
-            {requests.length >= mostShown && <p class="legend">These are the newest {requests.length}. Search to find older ones.</p>}
+            {requests.length >= maxShown && <p class="legend">These are the newest {requests.length}. Search to find older ones.</p>}
           </>
         )}
       </Loaded>

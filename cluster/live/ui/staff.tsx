@@ -118,7 +118,7 @@ function Downloads() {
 async function download(address: URL): Promise<void> {
   const response = await send(address.href);
 
-  // A blob has this page's origin. With its own type, an uploaded HTML or SVG file would be a page of that origin.
+  // A blob has this page's origin. If it kept its own media type, an uploaded HTML or SVG file would run as a page of that origin.
   const blob = new Blob([await response.blob()], { type: "application/octet-stream" });
   const link = document.createElement("a");
   link.href = URL.createObjectURL(blob);

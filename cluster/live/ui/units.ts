@@ -1,4 +1,4 @@
-// How figures are written.
+// Formatting of numbers, sizes, durations and times.
 
 export function number(x: number | null | undefined): string {
   if (x == null) return "–";

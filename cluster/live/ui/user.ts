@@ -8,7 +8,7 @@ export const isUnderDev = location.pathname.startsWith("/_dev/live/");
 export interface User {
   name: string;
   email: string;
-  /** They are separated by commas or spaces. */
+  /** Role names, separated by commas or spaces. */
   roles: string;
 }
 
@@ -27,7 +27,7 @@ interface Problem {
   status?: number;
 }
 
-const mostElements = 100;
+const maxElements = 100;
 const timeout = 30_000;
 
 function failureOfProblem({ name, detail, reason, fate, status }: Problem): Failure {
@@ -40,7 +40,7 @@ async function tokenOf({ name, email, roles }: User): Promise<string> {
   return (await send(`/_dev/token?${query}`)).text();
 }
 
-/** It is undefined if the application has no /login/user. */
+/** Returns the user's principal, or undefined if the application has no /login/user. */
 export async function principalOf(user: User): Promise<string | undefined> {
   try {
     const response = await send("/login/user", { headers: { Authorization: `Bearer ${await tokenOf(user)}` } });
@@ -82,7 +82,7 @@ async function elementsOf(body: ReadableStream<BufferSource>): Promise<Answer> {
         if (name === "problem") throw failureOfProblem(data);
         if (name === "end") return { result };
         if (data.value === undefined) continue;
-        if (result.length === mostElements) return { result, isCut: true };
+        if (result.length === maxElements) return { result, isCut: true };
         result.push(data.value);
       }
     }

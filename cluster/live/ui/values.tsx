@@ -14,7 +14,7 @@ const randomPart = /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}|[a-z\d]{26}|(?=[a-z]*
 const shortHexPart = /(?=[a-f]*\d)(?=\d*[a-f])[\da-f]{12}/i;
 const nameOfId = /(^|_)(id|key|owner|user|principal)s?$|[a-z\d](Id|ID|Key|Owner|User|Principal)s?$/;
 
-/** Schemas do not say which values are keys. So this goes by a value's form, and by the name of its field. */
+/** Guesses whether a value is an id from its format and the name of its field, because schemas do not say which values are keys. */
 function isId(value: Json | undefined, field: string): value is string | number {
   if (typeof value === "number") return nameOfId.test(field) && Number.isInteger(value);
   if (typeof value !== "string" || value === "" || value.length > longestId) return false;

@@ -3,10 +3,10 @@
 
 /** With up to this many unfinished writes of a variable, each change shows at once. */
 const fewWrites = 64;
-/** In milliseconds. */
-const shortestPause = 16;
-/** The milliseconds that each write under way adds to the pause. Showing a write takes far less. */
-const pausePerWrite = 0.02;
+/** The minimum delay before a value is shown during a burst, in milliseconds. */
+const minDelay = 16;
+/** The milliseconds that each write in progress adds to the delay. Showing a write takes far less. */
+const delayPerWrite = 0.02;
 
 /** Decides when a value is shown. Showing takes time for each element and each unfinished write, so a burst shows in batches. */
 export class Pacer {
@@ -17,15 +17,15 @@ export class Pacer {
     this.#show = show;
   }
 
-  /** Shows the value now, or after a pause. `writes` is the number of unfinished writes. With none, the value always shows now. */
+  /** Shows the value now, or after a delay. `writes` is the number of unfinished writes. With none, the value always shows now. */
   request(writes: number): void {
-    // Once a pause runs, the burst lasts until that pause ends or no write is left.
+    // Once a delay runs, the burst lasts until that delay ends or no write is left.
     const isBurst = writes > (this.#timer === undefined ? fewWrites : 0);
-    if (isBurst) this.#timer ??= setTimeout(() => this.flush(), shortestPause + writes * pausePerWrite);
+    if (isBurst) this.#timer ??= setTimeout(() => this.flush(), minDelay + writes * delayPerWrite);
     else this.#showNow();
   }
 
-  /** Shows the value now if a pause is running. */
+  /** Shows the value now if a delay is running. */
   flush(): void {
     if (this.#timer !== undefined) this.#showNow();
   }
@@ -41,7 +41,7 @@ export class Pacer {
   }
 }
 
-/** Lets some tasks run at a time, in the order of their arrival. */
+/** Limits the number of concurrent tasks, and admits them in order of arrival. */
 export class Semaphore {
   readonly #waiting: (() => void)[] = [];
   #free: number;

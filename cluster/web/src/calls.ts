@@ -12,7 +12,7 @@ import type { Family, GrainRef, Method, SagaRef, StreamRef } from "./schema.js";
 import { type Store, writePolicy } from "./store.js";
 import type { LiveRef, VariableRef } from "./variables.js";
 
-/** Where a run of a saga is. Times are in RFC 3339. */
+/** The status of a saga run. Times are in RFC 3339. */
 export type SagaStatus = {
   id: string;
   version: number;
@@ -32,7 +32,7 @@ export type SagaStatus = {
   /** How often the step has failed, and its last error. */
   tries?: number;
   problem?: string;
-  /** Five tries or more have failed, the run is paused, or the silo's build cannot go on with the run. */
+  /** Five attempts or more have failed, the run is paused, or the silo's build cannot go on with the run. */
   stuck: boolean;
   /** The run can no longer be cancelled. */
   reached_pivot?: boolean;
@@ -67,7 +67,7 @@ export interface SagaRun<D, S> {
   abandon(): Promise<void>;
 }
 
-/** What became of an atomic block. */
+/** The outcome of a transaction. */
 export type Outcome = "committed" | "aborted" | "forgotten";
 
 /** A client without live data. Its promises reject with a {@link MartinelliError}. */
@@ -84,7 +84,7 @@ export interface HttpClient {
   saga<D, S>(ref: SagaRef<D, S>, options?: Omit<CallOptions, "idempotencyKey">): SagaRun<D, S>;
   /** Appends an event to a stream. */
   publish<E>(ref: StreamRef<E>, event: NoInfer<E>, options?: CallOptions): Promise<void>;
-  /** Settles the fate of an error that has an `id`. */
+  /** Finds out whether the transaction of an error that has an `id` has committed. */
   outcome(id: string, options?: Omit<CallOptions, "idempotencyKey">): Promise<Outcome>;
   readonly [settingsKey]?: HttpOptions;
 }

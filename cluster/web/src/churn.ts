@@ -43,7 +43,7 @@ function afterChange(churn: Churn, probe?: { isOnTime: boolean }): Churn {
   return { changes, failedProbes: isPaused(churn) ? 0 : churn.failedProbes };
 }
 
-/** Says whether the hook must not subscribe in this render. It throws if `id` changes in renders that nothing else has caused. */
+/** Reports whether the hook must not subscribe in this render. It throws if `id` changes in renders that nothing else has caused. */
 export function useChurnCheck(id: string): boolean {
   const [probe, setProbe] = useState({ isOnTime: false });
   const committed = useRef({ id, probe, ...calm });

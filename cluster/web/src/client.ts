@@ -22,10 +22,10 @@ import { Watches } from "./watches.js";
 /** Settings of a client with live data. */
 export type ClientOptions = SocketOptions;
 
-/** Puts another store in the place of the thin one. The entry `@martinelli/client/offline` has one. */
+/** Replaces the default (thin) store. The entry point `@martinelli/client/offline` provides an implementation. */
 export type Offline<S> = (thin: Store, options: ClientOptions) => S;
 
-/** A client with one WebSocket. Each subscription returns a function that stops it, and goes on by itself after a lost connection. */
+/** A client with one WebSocket. Each subscription returns a function that stops it, and resumes automatically after a lost connection. */
 export interface Client<S = Store | undefined> extends HttpClient {
   /**
    * Reports the value of a variable, a view or a page, and each later one. This client's writes of the variable show at once.
@@ -42,7 +42,7 @@ export interface Client<S = Store | undefined> extends HttpClient {
   readonly connection: Connection;
   /** Reports each change of `connection`. */
   onConnection(listener: (connection: Connection) => void): () => void;
-  /** Connects anew with the present token. Call it when the user has signed in or out: watches and hooks then drop their values. */
+  /** Connects again with the current token. Call it when the user has signed in or out: watches and hooks then drop their values. */
   reconnect(): void;
   /** Ends all subscriptions, and fails the requests that wait. */
   close(): void;

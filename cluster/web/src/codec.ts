@@ -2,7 +2,7 @@
 // type. The code that `grainc -ts` generates combines them (through schema.ts) into codecs for the application's own types. The codecs
 // at the end of the file are for keys, which travel as text.
 
-/** A value as it travels. */
+/** A JSON value, as it is sent over the network. */
 export type Json = null | boolean | number | string | Json[] | { [name: string]: Json };
 
 /** Converts the values of one Go type to JSON and back. */
@@ -60,7 +60,7 @@ export const bytes: Codec<Uint8Array> = {
   decode: (value) => Uint8Array.from(atob(string.decode(value)), (character) => character.charCodeAt(0)),
 };
 
-/** A Date has only milliseconds. One that came from Go goes back as the same text, unless it was changed. */
+/** The original text of each decoded time. A Date has only millisecond precision, so an unchanged Date is sent back to Go as that text. */
 const exactTimes = /* @__PURE__ */ new WeakMap<Date, string>();
 
 export const time: Codec<Date> = {
@@ -140,7 +140,7 @@ type Struct = Record<string, unknown> & { [newer]?: JsonObject };
  * Encodes a missing field as zero. It throws if the value also has an unknown field: that is probably a misspelling, and its value
  * would be lost.
  */
-function leftOut(name: string, given: object, fields: object): null {
+function encodeMissingField(name: string, given: object, fields: object): null {
   const unknown = Object.keys(given).find((other) => !Object.hasOwn(fields, other));
   if (unknown) throw new TypeError(`The field ${name} is missing, and ${unknown} is unknown. Use the names of the generated type`);
   return null;
@@ -154,7 +154,7 @@ export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec
       encode(value) {
         const given = value as Struct;
         const known = mapValues(fields, (codec, name) =>
-          given[name] === undefined ? leftOut(name, given, fields) : codec.encode(given[name]),
+          given[name] === undefined ? encodeMissingField(name, given, fields) : codec.encode(given[name]),
         );
         return { ...known, ...given[newer] };
       },
@@ -208,13 +208,13 @@ export function encodeFields<T>(codec: Codec<T>, some: Fields<T>): Json {
   return Object.fromEntries(given.map(([name]) => [name, encoded[name] as Json]));
 }
 
-/** Makes the codec at its first use. */
+/** Creates the codec at its first use. */
 export function lazy<T>(make: () => Codec<T>): Codec<T> {
   let codec: Codec<T> | undefined;
   return { encode: (value) => (codec ??= make()).encode(value), decode: (value) => (codec ??= make()).decode(value) };
 }
 
-// A key of a grain or a family travels as its text. That of a string is the string.
+// The key of a grain or a family is sent as text. A string key is its own text.
 
 export const integerKey: Codec<bigint | number> = {
   encode: (key) => (encodeInteger(key) as number | string).toString(),

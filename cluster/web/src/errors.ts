@@ -22,11 +22,11 @@ export type ErrorFields = Pick<
 export class MartinelliError extends Error {
   /** The name of the application's error, such as "shop.ErrSoldOut", or of the framework's, such as "Denied". */
   declare readonly code: string;
-  /** Whether the request took effect. It covers all tries. */
+  /** Whether the request took effect. It covers all attempts. */
   declare readonly fate: Fate;
   /** The HTTP status, if a server has answered. */
   declare readonly status?: number | undefined;
-  /** The atomic block whose fate is unknown. Pass it to `client.outcome`. */
+  /** The transaction whose fate is unknown. Pass it to `client.outcome`. */
   declare readonly id?: string | undefined;
   /** The field of the request that was refused. */
   declare readonly field?: string | undefined;
@@ -41,9 +41,9 @@ export class MartinelliError extends Error {
   declare readonly reason?: string | undefined;
   /** The position of an event that cannot be read. Subscribe after `BigInt(at)` to skip it. */
   declare readonly at?: string | undefined;
-  /** Whether another try is safe, and may succeed. */
+  /** Whether another attempt is safe, and may succeed. */
   declare readonly retry?: boolean | undefined;
-  /** The seconds to wait before that try. */
+  /** The seconds to wait before that attempt. */
   declare readonly retryAfter?: number | undefined;
 
   constructor(fields: ErrorFields) {
@@ -87,7 +87,7 @@ export function typed(error: unknown): MartinelliError {
   return error instanceof MartinelliError ? error : badResponse("run", error);
 }
 
-/** Says whether a request that is safe to repeat may succeed after this error. */
+/** Reports whether a request that is safe to repeat may succeed after this error. */
 export function isTransient(error: MartinelliError): boolean {
   const isDefect = error.status === 500 || error.code === "BadResponse";
   return error.retry === true || (error.fate === "unknown" && !isDefect);

@@ -1,4 +1,4 @@
-// The Link (protocol.ts) that carries requests by `fetch`: it maps a Request to a route of Go's `Silo.API`, makes one try, and turns a
+// The Link (protocol.ts) that carries requests by `fetch`: it maps a Request to a route of Go's `Silo.API`, makes one attempt, and turns a
 // failure into a MartinelliError. Repeating is left to retry.ts. Iterators arrive as server-sent events. The socket, files and the
 // offline store share the settings and the helpers for addresses and tokens.
 
@@ -14,7 +14,7 @@ export interface HttpOptions {
   url: string | readonly string[];
   /** The bearer token. A function is asked for each HTTP request and each connection, and when a silo wants a fresh token. */
   token?: string | (() => string | null | undefined | Promise<string | null | undefined>) | undefined;
-  /** The milliseconds for a request with all its tries: 30,000 by default. */
+  /** The milliseconds for a request with all its attempts: 30,000 by default. */
   timeout?: number | undefined;
   /** Replaces the global `fetch`, for example to add headers or `credentials`. */
   fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
@@ -23,7 +23,7 @@ export interface HttpOptions {
 }
 
 /**
- * Says whether an address lacks its host. That must not fail the creation of a client, only its requests: a server that renders a page
+ * Reports whether an address lacks its host. That must not fail the creation of a client, only its requests: a server that renders a page
  * runs the page's modules too.
  */
 export function isRelative(address: string): boolean {
@@ -52,7 +52,7 @@ export async function tokenOf({ token }: HttpOptions): Promise<string | undefine
 /** Returns the HTTP method, and the path with its query, below the address of the API. */
 function route(request: Request): { method: string; path: string } {
   const { op, name, key, method = "", group, size, after } = request;
-  // URLs lose these segments, so such a key goes into the query.
+  // URL normalization drops these path segments, so such a key goes into the query string.
   const isLostInPath = key === "" || key === "." || key === "..";
   const roots: Partial<Record<Request["op"], string>> = { call: "grains", publish: "streams", saga: "sagas", outcome: "outcomes" };
   const isQuery = op === "read" && method === queryMethod;
@@ -88,7 +88,7 @@ export function parse(text: string, response?: Response): unknown {
   }
 }
 
-/** Reports a request that `fetch` has failed. Node.js tells that there never was a connection. Browsers do not. */
+/** Converts an error of `fetch`. Node.js reports when no connection was ever established, but browsers do not. */
 export function fetchFailed(thrown: unknown): MartinelliError {
   const wasRefused = (thrown as { cause?: { code?: string } } | null)?.cause?.code === "ECONNREFUSED";
   return disconnected(wasRefused ? "not-run" : "unknown", thrown);

@@ -5,9 +5,9 @@
 import type { Json } from "./codec.js";
 import type { LiveRef, Page, PagedRef, PageOptions, QueryRef } from "./variables.js";
 
-/** Says who has computed the rows of a view or a page. */
+/** Reports whether the device or the silos have computed the rows of a view or a page. */
 export interface Origin {
-  /** True if the device has, from what it holds. False if the silos have. */
+  /** True if the device has computed the rows from the data that it holds, and false if the silos have computed them. */
   readonly local: boolean;
   /**
    * True while the device lacks a variable or a range that it has asked for, of a family that the view is computed from. Rows and
@@ -38,7 +38,7 @@ export function computedOf(answer: Json): Json | undefined {
   return local === true ? value : undefined;
 }
 
-/** Says whether the offline node has computed an answer before all its inputs had arrived. */
+/** Reports whether the offline node has computed an answer before all its inputs had arrived. */
 export function isPartial(answer: Json): boolean {
   return computedOf(answer) !== undefined && (answer as { partial?: Json }).partial === true;
 }

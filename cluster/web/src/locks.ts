@@ -1,7 +1,7 @@
 // Web Locks for work in a page. WebKit, the engine of Safari, releases the locks of a page that enters the back/forward cache. When the
 // page returns, its work goes on, but all its requests for locks reject with an AbortError.
 
-/** Says whether a request for a lock has failed because its page was in the back/forward cache, or because its signal has aborted. */
+/** Reports whether a request for a lock has failed because its page was in the back/forward cache, or because its signal has aborted. */
 export function isAborted(error: unknown): boolean {
   return error instanceof DOMException && error.name === "AbortError";
 }

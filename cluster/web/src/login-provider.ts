@@ -164,7 +164,7 @@ export class Provider {
   }
 }
 
-/** Returns the body of a successful renewal. A response that may come from a proxy, or from an overloaded provider, is no refusal. */
+/** Returns the body of a successful renewal. A response that may come from a proxy, or from an overloaded provider, is not a refusal. */
 async function resultOf(response: Response): Promise<TokenResponse> {
   const { ok, status } = response;
   const result = (await response.json().catch(() => null)) as TokenResponse | null;
@@ -185,7 +185,7 @@ function tokensOf({ id_token: id, refresh_token: refresh, scope = "openid" }: To
 }
 
 /**
- * Returns for how many milliseconds the silos accept a new token. It goes by their clock, because Entra sets `iat` five minutes into
+ * Returns for how many milliseconds the silos accept a new token. It uses their clock, because Entra sets `iat` five minutes into
  * the past, and `expires_in` describes the access token. The lower bound keeps a server with a wrong clock from causing a renewal per call.
  */
 function lifeOf({ iat, exp }: IdTokenClaims, clockOffset: number | undefined): number {

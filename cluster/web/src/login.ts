@@ -25,12 +25,12 @@ import { afterSignOut, type Identity, mustAskForErasure, type Stored, withIdenti
 import { eraseAll } from "./offline/erase.js";
 import { SharedRecord } from "./shared-record.js";
 
-/** Who has signed in. The fields are as at the start of the page. */
+/** The signed-in user. The fields keep the values that they had when the page loaded. */
 export interface User {
-  /** What rules and grains call the user. Give it to `offline({ user })`. */
+  /** The name by which rules and grains identify the user. Pass it to `offline({ user })`. */
   readonly principal: string;
   readonly name: string;
-  /** It is empty unless the provider has verified it. */
+  /** The e-mail address. It is empty unless the provider has verified it. */
   readonly email: string;
   readonly roles: readonly string[];
   /** Returns a valid token, for the option `token` of a client. It rejects while it cannot renew one, and clients then try again. */
@@ -58,8 +58,8 @@ export interface SignInOptions {
 
 /** How long the start waits for a request before it goes on as the last user. In milliseconds. */
 const startTime = 2_000;
-/** The least time between two requests for the principal. */
-const checkPause = 5_000;
+/** The minimum time between two requests for the principal. */
+const minCheckInterval = 5_000;
 /** How long a page waits for the erasure of offline data, which a frozen tab can hold up. */
 const eraseTime = 10_000;
 
@@ -140,7 +140,7 @@ class Login {
       this.#willCheck = false;
       this.#check().catch(() => undefined); // Clients show what is wrong, and ask for a token again.
     };
-    setTimeout(check, this.#checked + checkPause - Date.now());
+    setTimeout(check, this.#checked + minCheckInterval - Date.now());
   }
 
   /**
@@ -185,7 +185,10 @@ class Login {
     return erasure > knownErasure;
   }
 
-  /** If it fails or takes too long, the page goes on, and the next start tries again. */
+  /**
+   * Erases the offline data of the principals in `toErase`. If that fails or takes too long, the page continues, and the next start tries
+   * again.
+   */
   async #eraseOfflineData(): Promise<void> {
     const { toErase = [] } = await this.#read();
     if (toErase.length === 0) return;
@@ -240,14 +243,14 @@ class Login {
     const provider = await this.#provider().catch((cause: unknown) => {
       throw signedOut && cause instanceof Unreachable ? new Unreachable(`You are signed out. ${cause.message}`, { cause }) : cause;
     });
-    // After a sign-out the provider may still know the last user, and would not ask.
+    // After a sign-out, the provider may still have the last user's session, and would not prompt for a login.
     const url = await provider.signInUrl(location.href, signedOut);
     reloadOnReturn();
     location.assign(url);
     return new Promise(() => undefined);
   }
 
-  /** Takes the provider's answer from the page's address, and says whether there was one. */
+  /** Takes the provider's answer from the page's address, and reports whether there was one. */
   async #finishRedirect(): Promise<boolean> {
     const answer = new URL(location.href);
     const has = (name: string) => answer.searchParams.has(name);
@@ -287,7 +290,7 @@ class Login {
     reloadOnReturn();
   }
 
-  /** Loads the page again if it shows another principal than the record has. */
+  /** Reloads the page if it shows a different principal than the record has. */
   #follow(stored: Partial<Stored>): Partial<Stored> {
     if (this.#shown !== undefined && this.#shown !== stored.identity?.principal && !this.#isLeaving) {
       this.#leave();

@@ -14,14 +14,17 @@ import { counts, type Source } from "./store.js";
 /** A value, or the elements of a collection by their identities. */
 type State = Json | Map<string, Json>;
 
-/** The elements that a write adds, by their identities. Those that it removes are undefined. Those of an `update` lack fields. */
+/**
+ * The elements that a write changes, by identity. Removed elements map to undefined. The elements of an `update` have only the updated
+ * fields.
+ */
 export type Patch = ReadonlyMap<string, Json | undefined>;
 
 /** A write that is shown before the silo confirms it. */
 export interface Layer {
   change: Change;
   patch: Patch;
-  /** A try has ended without an answer. Until the write ends, nobody knows whether the silo's values contain it. */
+  /** An attempt has ended without an answer. Until the write ends, nobody knows whether the silo's values contain it. */
   inDoubt: boolean;
 }
 
@@ -91,7 +94,7 @@ export class OptimisticValue {
     this.#layers.set(layer, "pending");
   }
 
-  /** Says whether the last value that was received has an element. */
+  /** Reports whether the last value that was received has an element. */
   has(identity: string): boolean {
     return this.#latest instanceof Map && this.#latest.has(identity);
   }

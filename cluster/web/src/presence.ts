@@ -11,29 +11,32 @@ import { logError, type OnError } from "./subscriptions.js";
 
 export type { PresenceRef };
 
-/** What another member shows. */
+/** Another member of the room, with the value that it shows. */
 export interface Peer<V> {
   /** It stays the same from `enter` to `leave`. A principal with two tabs is two peers. */
   readonly id: string;
-  /** The silos set it. */
+  /** The member's principal, which the silos set. */
   readonly principal: string;
   readonly value: V;
 }
 
-/** One visit of a room. */
+/** This client's membership of a room, from `enter` to `leave`. */
 export interface Presence<V> {
-  /** What the others show, ordered by id. It is empty without a connection. Unchanged peers stay the same objects. */
+  /** The other members' values, ordered by id. The list is empty without a connection. Unchanged peers stay the same objects. */
   readonly others: readonly Peer<V>[];
-  /** Shows a value in place of the last, or nothing. It does not wait, and only the newest is sent, so call it at each move. */
+  /**
+   * Replaces this member's value, or hides it if the value is null. It does not wait, and only the newest value is sent, so you can call it
+   * at each move.
+   */
   set(value: V | null): void;
-  /** Reports each later change of `others`, until the result is called. */
+  /** Reports each later change of `others`, until the returned function is called. */
   onOthers(listener: (others: readonly Peer<V>[]) => void): () => void;
-  /** Takes the value away, and ends the visit. */
+  /** Removes this member's value, and leaves the room. */
   leave(): void;
 }
 
 export interface PresenceOptions {
-  /** Receives a refusal, once while it lasts. The member goes on trying. The default is the console. */
+  /** Receives a refusal, once while it lasts. The member keeps trying. The default is the console. */
   onError?: OnError | undefined;
 }
 
@@ -56,9 +59,9 @@ const methods = () => ({
   watch: { name: "Watch", params: { member: json, after: json }, result: json },
 });
 
-// In milliseconds, as in Go.
+// These intervals are in milliseconds, and match those in Go.
 const pace = 50;
-const retryPause = 1000;
+const retryDelay = 1000;
 const heartbeat = 5000;
 const lease = 15_000;
 
@@ -142,7 +145,7 @@ class Member<V> implements Presence<V> {
     }
   }
 
-  /** Repeats a step while the connection lasts. After a failure, `failed` gets the time until the next try, and waits. */
+  /** Repeats a step while the connection lasts. After a failure, `failed` gets the time until the next attempt, and waits. */
   async #repeat(signal: AbortSignal, step: () => Promise<void>, failed: (pause: number) => Promise<void>): Promise<void> {
     const isOver = () => signal.aborted;
     let reported: string | undefined;
@@ -151,7 +154,7 @@ class Member<V> implements Presence<V> {
       if (isOver()) return;
       if (error && !isTemporary(error) && error.code !== reported) notify(() => this.#onError(error));
       reported = error?.code;
-      if (error) await failed(isTemporary(error) ? retryPause : heartbeat);
+      if (error) await failed(isTemporary(error) ? retryDelay : heartbeat);
     }
   }
 
@@ -198,7 +201,7 @@ class Member<V> implements Presence<V> {
   }
 }
 
-/** Joins a room. The member shows nothing until `set`, and goes on by itself after a lost connection. */
+/** Joins a room. The member shows nothing until `set`, and resumes automatically after a lost connection. */
 export function enter<V>(client: Client, room: PresenceRef<V>, { onError = logError }: PresenceOptions = {}): Presence<V> {
   return new Member(client, room, onError);
 }

@@ -90,7 +90,7 @@ export interface Target {
 /** The method of a read or a watch whose body is a query. */
 export const queryMethod = "query";
 
-/** Says whether a target is a page of a declared query, or of a query at run time. */
+/** Reports whether a target is a page of a declared query, or of a query at run time. */
 export function isPage({ page, query }: Target): boolean {
   return page !== undefined || query !== undefined;
 }
@@ -120,8 +120,8 @@ export interface Link {
   readonly login?: number | undefined;
   /** Waits for a connection. */
   ready?(signal: AbortSignal): Promise<void>;
-  /** Makes one try. It rejects with a MartinelliError, also when the signal aborts. */
+  /** Makes one attempt. It rejects with a MartinelliError, also when the signal aborts. */
   send(request: Request, signal: AbortSignal): Promise<Json>;
-  /** Makes one try of an iterator, which runs until the signal aborts. */
+  /** Makes one attempt of an iterator, which runs until the signal aborts. */
   iterate(request: Request, signal: AbortSignal): AsyncIterable<Json>;
 }

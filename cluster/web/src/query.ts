@@ -153,15 +153,15 @@ function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
 /**
  * Begins a query of a set, a map, a view, or the rows of one key of a view. The rows of a map are `{ key, value }`.
  * With `stored`, which is the `text` of a query, it begins with the conditions and the order of that.
- * It throws for a text that is no JSON object. So show a query that others store inside its own error boundary.
+ * It throws for a text that is not a JSON object. So show a query that others store inside its own error boundary.
  */
 export function from<R>(source: Rows<R>, stored?: string | null): Query<R> {
   return queryOf(source, parse(stored ?? ""));
 }
 
 /**
- * Is {@link from} for the rows of one key of an ordered view, and keeps the order that the view declares in Go. That order decides
- * between the rows that `orderBy` leaves equal. The query is refused if the rows have a field that JSON leaves out.
+ * Like {@link from}, but for the rows of one key of an ordered view. It keeps the order that the view declares in Go, which breaks the ties
+ * that `orderBy` leaves. The query is refused if the rows have a field that JSON leaves out.
  */
 export function fromOrdered<R>(source: QueryRef<R> & Rows<R>, stored?: string | null): Query<R> {
   return queryOf(source, { ...parse(stored ?? ""), declaredOrder: true });

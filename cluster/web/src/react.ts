@@ -28,7 +28,7 @@ export { type Submission, type SubmissionOptions, useSubmission } from "./submis
 export interface LiveResult<T> {
   readonly value?: T | undefined;
   readonly error?: MartinelliError;
-  /** Says whether the device has computed the value. Only a local view and a query of a variable have it. */
+  /** Reports whether the device has computed the value. Only a local view and a query of a variable have it. */
   readonly local?: boolean;
   /** True while the device still loads inputs of a local view: see {@link Origin.isPartial}. */
   readonly isPartial?: boolean;
@@ -71,7 +71,7 @@ function valueOf<T>({ value, error }: LiveResult<T>): T | undefined {
 
 /**
  * Runs a watch. After an error it tries again with the next connection, which may be that of a new login.
- * After a temporary error, such as "OverQuota", it also does after a pause.
+ * After a temporary error, such as "OverQuota", it also does after a delay.
  */
 function keepWatching<T>(client: Client, report: (result: LiveResult<T>) => void, watch: (onError: OnError) => () => void): () => void {
   let stop = watch(failed);
@@ -117,7 +117,7 @@ export function useLive<T>(ref: LiveRef<T> | null, options?: LocalOptions): T | 
   return valueOf(useLiveResult(ref, options));
 }
 
-/** Returns the value of a variable, and the methods that change it. A write shows at once, and is taken back if it fails. */
+/** Returns the value of a variable, and the methods that change it. A write shows at once, and is rolled back if it fails. */
 export function useVariable<T, W>(ref: VariableRef<T, W>): [value: T | undefined, writer: W] {
   const client = useClient();
   const stable = useSame(ref);
@@ -166,7 +166,7 @@ export interface Pages<R> {
   readonly hasMore: boolean;
   readonly loadMore: () => void;
   /**
-   * A boolean that says whether the device has computed the rows. Existing programs omit it in values of their own, and others read
+   * A boolean that reports whether the device has computed the rows. Existing programs omit it in values of their own, and others read
    * it as a `boolean`. No stricter type compiles with both.
    */
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- See above. usePages returns the exact type.
@@ -177,7 +177,7 @@ export interface Pages<R> {
 
 /** What `usePages` returns. */
 export interface PagesResult<R> extends Pages<R> {
-  /** Says whether the device has computed the rows. */
+  /** Reports whether the device has computed the rows. */
   readonly local: boolean;
   readonly isPartial: boolean;
 }
@@ -273,8 +273,9 @@ export function useObserver<I>(kind: Observer<I>, handlers: NoInfer<I>, options:
 }
 
 /**
- * Is in a room while the component is mounted. It returns what the others show, and a function that shows a value or null.
- * Another room or login begins without a value. Without `onError`, errors go to the console: a page works without presence.
+ * Joins a room while the component is mounted. It returns the other members' values, and a function that sets this member's value or null.
+ * After a change of room or login, the member has no value. Without `onError`, errors go to the console, because a page works without
+ * presence.
  */
 export function usePresence<V>(
   ref: PresenceRef<V> | null,

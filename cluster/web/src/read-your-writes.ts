@@ -1,18 +1,18 @@
 // Session tokens, with which a client reads its own writes of global variables after it has moved to another linked region. http.ts and
-// socket.ts call `carry` for each try of a request. Only pages that import `readYourWrites` include this file.
+// socket.ts call `carry` for each attempt of a request. Only pages that import `readYourWrites` include this file.
 //
 // A token stands for the writes that a region had when it answered. A request waits until its region has the writes of the tokens that
 // it carries, so the token of its answer replaces those. It does not replace the tokens of concurrent requests, which may be newer.
 
 import { MartinelliError, notify } from "./errors.js";
 
-/** The session tokens of one try of a request. */
+/** The session tokens of one attempt of a request. */
 export interface Carried {
   /** The value of the header `Martinelli-Session`. */
   readonly tokens: string;
   /** Takes the token of the answer, if it has one. */
   answered(token: string | null | undefined): void;
-  /** Returns the error to report. If the silo has refused the tokens, they are dropped, and the error asks for another try. */
+  /** Returns the error to report. If the silo has refused the tokens, they are dropped, and the error asks for another attempt. */
   failed(error: MartinelliError): MartinelliError;
 }
 
@@ -20,7 +20,7 @@ export interface Carried {
 export interface SessionTokens {
   /** Drops the tokens. Call it when the user changes, if the client cannot tell: that is an HTTP client with cookies. */
   clear(): void;
-  /** The client calls it for each try of a request. `user` is the principal if the client knows it, and otherwise the bearer token. */
+  /** The client calls it for each attempt of a request. `user` is the principal if the client knows it, and otherwise the bearer token. */
   carry(user: string | undefined): Carried;
 }
 
@@ -30,11 +30,11 @@ export interface ReadYourWritesOptions {
   onLost?: (() => void) | undefined;
 }
 
-/** In milliseconds. It frees a client whose requests time out before a silo can refuse their tokens. */
+/** How long a token is kept, in milliseconds. Expiry unblocks a client whose requests time out before a silo can refuse their tokens. */
 const tokenLifetime = 60_000;
 
 /** Bounds the size of the header after many concurrent requests. The tokens that arrived last are kept. */
-const mostTokens = 8;
+const maxTokens = 8;
 
 function refusesTokens({ code, field, fate, retry }: MartinelliError): boolean {
   const isSafe = fate === "not-run" || retry === true;
@@ -56,10 +56,10 @@ export function readYourWrites({ onLost }: ReadYourWritesOptions = {}): SessionT
     owner = user;
     const mine = held;
     for (const [token, arrived] of mine) {
-      if (mine.size > mostTokens || Date.now() - arrived > tokenLifetime) mine.delete(token);
+      if (mine.size > maxTokens || Date.now() - arrived > tokenLifetime) mine.delete(token);
     }
     const sent = [...mine.keys()];
-    /** Drops the tokens that were sent, and says whether any of them was still held. */
+    /** Drops the tokens that were sent, and reports whether any of them was still held. */
     const drop = () => sent.filter((token) => mine.delete(token)).length > 0;
     const reportLoss = () => {
       if (onLost && mine === held) notify(onLost);

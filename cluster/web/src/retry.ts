@@ -1,9 +1,9 @@
 // Retries, timeouts and cancellation of single requests, and the helpers for waiting that the whole package uses. `perform` and
-// `iterate` send a request over a Link (HTTP or the socket), which makes one try. A request is repeated if the error says that this is
+// `iterate` send a request over a Link (HTTP or the socket), which makes one attempt. A request is repeated if the error says that this is
 // safe. After an unknown fate (errors.ts) it is repeated only if it is repeatable or has an idempotency key. It is never sent as
 // another user, or to another cluster, than it was made for.
 //
-// A fate is "not-run", "run" (the application has returned the error) or "unknown". `error.retry` says that another try
+// A fate is "not-run", "run" (the application has returned the error) or "unknown". `error.retry` says that another attempt
 // is safe in any case. `isTransient` also accepts most unknown fates. `Link.session` is the same object while principal
 // and cluster stay the same. `Link.login` grows at each `client.reconnect`. A link over HTTP alone has neither.
 
@@ -15,11 +15,11 @@ import type { Link, Request, Session } from "./protocol.js";
 export interface CallOptions {
   /** Ends the wait. The error's fate says whether the request may have taken effect. */
   signal?: AbortSignal | undefined;
-  /** The milliseconds for all tries together, or `Infinity`. The default is the client's. */
+  /** The milliseconds for all attempts together, or `Infinity`. The default is the client's. */
   timeout?: number | undefined;
   /**
-   * Lets the client repeat a call whose answer was lost. A method that is one atomic block then takes effect once.
-   * `true` makes a new key for each call. A string of your own also covers a reload or another process.
+   * Lets the client repeat a call whose answer was lost. A method that is a single transaction then takes effect once.
+   * `true` creates a new key for each call. A string of your own also covers a reload or another process.
    */
   idempotencyKey?: string | true | undefined;
 }
@@ -28,39 +28,42 @@ export interface CallOptions {
 export interface Policy extends CallOptions {
   /** The request may run twice, so it needs no key. */
   repeatable?: boolean | undefined;
-  /** For how many milliseconds a try may be repeated under its key. */
+  /** For how many milliseconds an attempt may be repeated under its key. */
   keyLifetime?: number;
-  /** The first try waits for this promise. That keeps writes in order. */
+  /** The first attempt waits for this promise. That keeps writes in order. */
   turn?: Promise<unknown> | undefined;
-  /** Is called when a try has ended with an unknown fate. */
+  /** Is called when an attempt has ended with an unknown fate. */
   onDoubt?: () => void;
 }
 
 export const defaultTimeout = 30_000;
 
-/** Timers fire at once if their delay is longer. */
+/** The longest timer delay. Timers with a longer delay fire immediately. */
 const longestTimer = 2 ** 31 - 1;
 
-/** Half the shortest time for which silos keep an idempotency key. A later try, as after a laptop's sleep, might take effect twice. */
+/** Half the shortest time for which silos keep an idempotency key. A later attempt, as after a laptop's sleep, might take effect twice. */
 const defaultKeyLifetime = 5 * 60_000;
 
 /** The same for publishing an event. After a silo's death only the stream knows the event's key, and only for two minutes. */
 export const eventKeyLifetime = 60_000;
 
-/** Returns the pause after some failures in a row. It is random, so that clients do not all return together. */
+/** Returns the retry delay after consecutive failures. It has jitter, so that clients do not all retry at the same time. */
 export function backoff(failures: number, error?: MartinelliError): number {
   const pause = Math.min(100 * 2 ** failures, 5000);
   return (error?.retryAfter ?? 0) * 1000 + (pause * (1 + Math.random())) / 2;
 }
 
 /** These quotas limit requests in progress or per second, so each query gets its turn. Silos name the quota only in the message. */
-const passingQuota = /quota \((Rate|Calls|Bytes)\)/;
+const temporaryQuota = /quota \((Rate|Calls|Bytes)\)/;
 /** The milliseconds for which refusals must last. The offline node may try again at once, so their number says too little. */
 const shortestRefusal = 2000;
 /** The milliseconds for which the subscriptions of a lost connection may still count in the quotas. */
 const lingerTime = 60_000;
 
-/** Follows how a quota has refused a subscription since its last value. A short burst passes, but a query may never fit. */
+/**
+ * Tracks the quota refusals of a subscription since its last value. A short burst of refusals is temporary, but a query may never fit the
+ * quota.
+ */
 export class QuotaRefusals {
   #count = 0;
   #patientUntil = 0;
@@ -69,7 +72,7 @@ export class QuotaRefusals {
   /** Notes an error. It returns true once, after at least three refusals that waiting is unlikely to end. */
   persist(error: MartinelliError): boolean {
     if (error.code === "Disconnected") this.#waitFor(lingerTime);
-    if (error.code !== "OverQuota" || passingQuota.test(error.message) || this.#hasPersisted) return false;
+    if (error.code !== "OverQuota" || temporaryQuota.test(error.message) || this.#hasPersisted) return false;
     if (++this.#count === 1) this.#waitFor(shortestRefusal);
     this.#hasPersisted = this.#count >= 3 && Date.now() >= this.#patientUntil;
     return this.#hasPersisted;
@@ -85,7 +88,7 @@ export class QuotaRefusals {
   }
 }
 
-/** Calls `act` when the signal aborts, or now if it has. The result undoes that. */
+/** Calls `act` when the signal aborts, or now if it has aborted already. The returned function removes the listener. */
 export function onAbort(signal: AbortSignal | undefined, act: () => void): () => void {
   if (signal?.aborted) act();
   signal?.addEventListener("abort", act);
@@ -108,7 +111,10 @@ export async function sleep(time: number, signal: AbortSignal): Promise<void> {
   clearTimeout(timer);
 }
 
-/** crypto.randomUUID is missing on pages that come without TLS. Silos take numbers with hyphens for a key of an older client. */
+/**
+ * Returns a random idempotency key. crypto.randomUUID is missing on pages that are served without TLS. Dots separate the numbers, because
+ * silos treat numbers with hyphens as the key of an older client.
+ */
 function newKey(): string {
   return crypto.getRandomValues(new Uint32Array(4)).join(".");
 }
@@ -118,18 +124,18 @@ export function sessionChanged(): MartinelliError {
   return new MartinelliError({ code: "SessionChanged", message, fate: "not-run" });
 }
 
-/** The fate of one try alone. With `retry`, a silo's "unknown" is about earlier requests under the same idempotency key. */
-function fateOfTry({ fate, retry }: ErrorFields): ErrorFields["fate"] {
+/** The fate of one attempt alone. With `retry`, a silo's "unknown" is about earlier requests under the same idempotency key. */
+function fateOfAttempt({ fate, retry }: ErrorFields): ErrorFields["fate"] {
   return retry && fate === "unknown" ? "not-run" : fate;
 }
 
-/** Says whether a request failed before a silo could look up its idempotency key. */
+/** Reports whether a request failed before a silo could look up its idempotency key. */
 function isKeyUnchecked({ code, fate, status }: ErrorFields): boolean {
   return fate === "unknown" || !status || code === "BadStatus" || code === "Unauthenticated";
 }
 
-/** Decides whether one request is tried again, and keeps its fate over all tries. */
-class Tries {
+/** Decides whether one request is tried again, and keeps its fate over all attempts. */
+class Attempts {
   readonly #link: Link;
   readonly #policy: Policy;
   readonly #abort = new AbortController();
@@ -141,7 +147,7 @@ class Tries {
   #failures = 0;
   #began = 0;
   #last: MartinelliError | undefined;
-  /** The tries that may have taken effect: when the first began, and the atomic block if they all name the same. */
+  /** The attempts that may have taken effect: when the first one began, and the transaction's id if they all name the same one. */
   #doubt: { began: number; id: string | undefined } | undefined;
 
   constructor(link: Link, policy: Policy) {
@@ -155,13 +161,13 @@ class Tries {
     if (timeout <= longestTimer) this.#timer = setTimeout(abort, timeout);
   }
 
-  /** Waits until a try may be sent. It throws if none may. */
+  /** Waits until an attempt may be sent. It throws if none may. */
   async begin(): Promise<void> {
     if (this.#policy.turn) await either(this.#policy.turn, this.signal);
     await this.#link.ready?.(this.signal);
     this.#began = Date.now();
     const { repeatable, keyLifetime = defaultKeyLifetime } = this.#policy;
-    // The silos may have forgotten the key of the first doubtful try by now, so another try could take effect twice.
+    // The silos may have forgotten the key of the first doubtful attempt by now, so another attempt could take effect twice.
     const mayBeForgotten = !repeatable && this.#doubt && this.#began - this.#doubt.began > keyLifetime;
     if (mayBeForgotten) this.#abort.abort();
     if (this.signal.aborted) throw this.#last ?? this.#aborted();
@@ -170,14 +176,14 @@ class Tries {
     if (this.#session !== this.#link.session) throw sessionChanged();
   }
 
-  /** Pauses after a failed try. It throws if that was the last. */
+  /** Waits after a failed attempt. It throws if that was the last. */
   async failed(thrown: unknown, hasResults = false): Promise<void> {
     const error = typed(thrown);
     this.#last = error;
-    // Without a key, an unknown fate is always about this try. A saga's run may have started before the wait for it failed.
-    if ((this.#policy.idempotencyKey ? fateOfTry(error) : error.fate) === "unknown" || hasResults) {
+    // Without a key, an unknown fate is always about this attempt. A saga's run may have started before the wait for it failed.
+    if ((this.#policy.idempotencyKey ? fateOfAttempt(error) : error.fate) === "unknown" || hasResults) {
       this.#doubt ??= { began: this.#began, id: error.id };
-      // The tries name different atomic blocks. The outcome of one block says nothing about the others, so the error gets no id.
+      // The attempts name different transactions. The outcome of one says nothing about the others, so the error gets no id.
       if (this.#doubt.id !== error.id) this.#doubt.id = undefined;
       this.#policy.onDoubt?.();
     }
@@ -188,9 +194,9 @@ class Tries {
 
     // Report a timeout or a cancellation as such, unless the application has answered.
     const final: ErrorFields = this.signal.aborted && error.fate !== "run" ? this.#aborted() : error;
-    // An earlier try may have taken effect, even if the last one did not run.
+    // An earlier attempt may have taken effect, even if the last one did not run.
     const mayHaveRun = this.#doubt !== undefined || (typeof this.#policy.idempotencyKey === "string" && isKeyUnchecked(final));
-    const fate = mayHaveRun && final.fate !== "run" ? "unknown" : fateOfTry(final);
+    const fate = mayHaveRun && final.fate !== "run" ? "unknown" : fateOfAttempt(final);
     const retry = final.retry && !this.#doubt;
     throw new MartinelliError({ ...final, message: final.message, fate, retry, id: (this.#doubt ?? error).id });
   }
@@ -215,39 +221,39 @@ export async function perform(link: Link, request: Request, policy: Policy): Pro
     throw new MartinelliError({ code: "NotSent", message: "The idempotencyKey is empty. Pass a text or true", fate: "not-run" });
   }
   request.once = policy.idempotencyKey === true ? newKey() : policy.idempotencyKey;
-  const tries = new Tries(link, policy);
+  const attempts = new Attempts(link, policy);
   try {
     for (;;) {
       try {
-        await tries.begin();
-        return await link.send(request, tries.signal);
+        await attempts.begin();
+        return await link.send(request, attempts.signal);
       } catch (error) {
-        await tries.failed(error);
+        await attempts.failed(error);
       }
     }
   } finally {
-    tries.end();
+    attempts.end();
   }
 }
 
 /** Runs an iterator. It is not repeated after its first result, because results would come twice. */
 export async function* iterate<T>(link: Link, request: Request, policy: Policy, decode: (json: Json) => T): AsyncGenerator<T> {
-  const tries = new Tries(link, { ...policy, idempotencyKey: undefined, timeout: policy.timeout ?? Infinity });
+  const attempts = new Attempts(link, { ...policy, idempotencyKey: undefined, timeout: policy.timeout ?? Infinity });
   let hasResults = false;
   try {
     for (;;) {
       try {
-        await tries.begin();
-        for await (const result of link.iterate(request, tries.signal)) {
+        await attempts.begin();
+        for await (const result of link.iterate(request, attempts.signal)) {
           hasResults = true;
           yield decode(result);
         }
         return;
       } catch (error) {
-        await tries.failed(error, hasResults);
+        await attempts.failed(error, hasResults);
       }
     }
   } finally {
-    tries.end();
+    attempts.end();
   }
 }

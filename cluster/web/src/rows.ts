@@ -25,7 +25,7 @@ const settleTime = 50;
 /** After a refused `next`, the watch starts again with the first page, once and after this many milliseconds. */
 const restartTime = 1000;
 
-/** Says whether a page has as many rows as were asked for, or all that there are. */
+/** Reports whether a page has as many rows as were asked for, or all that there are. */
 export function isWhole(page: Page<unknown>, limit: number): boolean {
   return page.next === undefined || page.items.length >= limit;
 }
@@ -36,7 +36,7 @@ function join<R>(pages: FirstRows<R>[], last: FirstRows<R>): FirstRows<R> {
   return { ...last, items, local: pages.every((page) => page.local), isPartial: pages.some((page) => page.isPartial) };
 }
 
-/** Reports the first `limit` rows, and each change of them. An error ends the watch, and so does a call of the result. */
+/** Reports the first `limit` rows, and each change of them. An error ends the watch, and so does calling the returned function. */
 export function watchRows<R>(
   client: Client,
   query: PagedRef<R>,

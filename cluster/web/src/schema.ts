@@ -36,7 +36,7 @@ export interface GrainRef<I, K = unknown> {
   readonly target: { name: string; key: string };
 }
 
-/** A kind of grains: it makes references from keys. */
+/** A kind of grains: it creates references from keys. */
 export interface Grain<K, I> {
   (key: K): GrainRef<I, K>;
   readonly keys: Codec<K>;
@@ -129,7 +129,7 @@ export function saga<D, S>(name: string, data: Codec<D>, signals: { [N in keyof 
 /** An error that the application declares. */
 export interface DeclaredError<C extends string = string> {
   readonly code: C;
-  /** Says whether what was thrown is this error. */
+  /** Reports whether what was thrown is this error. */
   is(thrown: unknown): thrown is MartinelliError & { code: C };
 }
 

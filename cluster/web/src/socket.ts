@@ -1,13 +1,13 @@
 // The one WebSocket of a client with live data (the protocol is in cluster/internal/front/doc.go). It connects at its first use, sends
 // "hello" with the token, and is online after the silo's "welcome". Each request has an id, which its updates and its answer repeat.
-// When the connection is lost, open requests fail with an unknown fate, and the socket tries the next address after a pause. retry.ts
+// When the connection is lost, open requests fail with an unknown fate, and the socket tries the next address after a delay. retry.ts
 // repeats single requests, and `follow` repeats subscriptions.
 //
 // A request ends with one `result` or `error`. Before that, a subscription gets `update`s, whose `ack` is the id of a
 // write that this update is the first to contain. "stop" cancels a request, and "more" lets an iterator send further
 // results. The silo sends "token" to ask for a fresh token, and "bye" before it closes the socket.
 //
-// An error's "fate" says whether the request has taken effect, and a "transient" error is one after which another try
+// An error's "fate" says whether the request has taken effect, and a "transient" error is one after which another attempt
 // may succeed (errors.ts). `session` and `login` let retry.ts see that the user or the cluster has changed. The Audience
 // (audience.ts) hides the last user's values then.
 
@@ -34,9 +34,9 @@ export interface SocketOptions extends HttpOptions {
 
 /** The state of the client's WebSocket. */
 export interface Connection {
-  /** "connecting" lasts until the first try has ended. While "offline", the client goes on trying. */
+  /** "connecting" lasts until the first attempt has ended. While "offline", the client keeps trying. */
   readonly status: "connecting" | "online" | "offline" | "closed";
-  /** Whom the silo takes the client for, while it is online. */
+  /** The principal that the silo has authenticated, while the client is online. */
   readonly principal?: string;
   /** Why the client is offline. The code "Unauthenticated" asks for a new login. */
   readonly error?: MartinelliError;
@@ -47,7 +47,7 @@ export type OnUpdate = (update: Update, acknowledged?: Request) => void;
 
 /** A subscription that outlasts connections. */
 export interface Subscription {
-  /** Is called for each try. Its signal aborts when that try has ended. */
+  /** Is called for each attempt. Its signal aborts when that attempt has ended. */
   begin(during: AbortSignal): Request;
   update: OnUpdate;
   fail(error: MartinelliError): void;
@@ -70,9 +70,9 @@ interface OpenRequest {
   reject(error: MartinelliError): void;
 }
 
-/** In milliseconds. The client pings after `shortestPatience` of silence, and gives up the connection after twice `#patience`. */
-const shortestPatience = 10_000;
-const longestPatience = 80_000;
+/** In milliseconds. The client pings after `minHeartbeatTimeout` of silence, and gives up the connection after twice `#patience`. */
+const minHeartbeatTimeout = 10_000;
+const maxHeartbeatTimeout = 80_000;
 
 /** How many results of an iterator may wait for a slow reader. */
 const resultsAhead = 256;
@@ -99,12 +99,15 @@ export class Socket implements Link {
   /** The platform's WebSocket, while one is open or opening. */
   #wire: WebSocketLike | undefined;
   #lastSession: Session | undefined;
-  /** The silo takes session tokens. Others would refuse a request that has one. */
+  /** The silo accepts session tokens. A silo without that support would refuse a request that has one. */
   #takesTokens = false;
-  /** The heartbeat while there is a WebSocket, and the pause before the next try while there is none. */
+  /** The heartbeat while there is a WebSocket, and the delay before the next attempt while there is none. */
   #timer: ReturnType<typeof setTimeout> | undefined;
-  /** It doubles when a new connection falls silent, because a large first value may be on its way. The next pong resets it. */
-  #patience = shortestPatience;
+  /**
+   * The heartbeat timeout. It doubles when a new connection falls silent, because a large first value may be on its way. The next pong
+   * resets it.
+   */
+  #patience = minHeartbeatTimeout;
   /** Until when the connection counts as new. The first message after that time sets it to zero. */
   #newUntil = 0;
   #address = 0;
@@ -168,7 +171,7 @@ export class Socket implements Link {
     await ended;
   }
 
-  /** Keeps a subscription up until it is stopped, or fails for good. */
+  /** Keeps a subscription up until it is stopped, or fails permanently. */
   follow(subscription: Subscription): () => void {
     if (this.connection.status === "closed") throw closed();
     const stopped = new AbortController();
@@ -179,7 +182,7 @@ export class Socket implements Link {
     return () => stopped.abort();
   }
 
-  /** Connects anew, with the present token. Later requests are made for whomever it names. */
+  /** Reconnects with the current token. Later requests are made as the user of that token. */
   reconnect(): void {
     if (this.connection.status === "closed" || this.#unusable) return;
     this.session = undefined;
@@ -208,7 +211,7 @@ export class Socket implements Link {
         continue;
       }
       const during = new AbortController();
-      const began = Date.now();
+      const startTime = Date.now();
       const error = await this.send(subscription.begin(during.signal), signal, update).then(() => undefined, typed);
       during.abort();
       if (error && !isTransient(error)) throw error;
@@ -216,8 +219,8 @@ export class Socket implements Link {
         if (subscription.failsOverQuota) throw error;
         console.error(error);
       }
-      if (Date.now() - began > shortestPatience) failures = 0;
-      // After a lost connection, #lose does the pausing.
+      if (Date.now() - startTime > minHeartbeatTimeout) failures = 0;
+      // After a lost connection, #lose applies the backoff.
       if (error?.code !== "Disconnected") await sleep(backoff(failures++, error), signal);
     }
   }
@@ -282,7 +285,7 @@ export class Socket implements Link {
         if (last?.principal !== principal || last.cluster !== cluster) this.#lastSession = { principal, cluster };
         this.session = this.#lastSession;
         this.#takesTokens = message.sessions === true;
-        this.#newUntil = Date.now() + shortestPatience;
+        this.#newUntil = Date.now() + minHeartbeatTimeout;
         this.#announce({ status: "online", principal }, () => this.audience.welcomed(principal));
         break;
       }
@@ -295,7 +298,7 @@ export class Socket implements Link {
         void this.#sendToken(wire, { op: "token" });
         break;
       case "pong":
-        this.#patience = shortestPatience;
+        this.#patience = minHeartbeatTimeout;
         this.#failures = 0;
         break;
       case undefined:
@@ -331,21 +334,23 @@ export class Socket implements Link {
     if (this.#newUntil && Date.now() >= this.#newUntil) {
       this.#newUntil = 0;
       // A busy connection is never pinged otherwise. The pong comes behind the first values.
-      if (this.#patience > shortestPatience) this.#post({ op: "ping" });
+      if (this.#patience > minHeartbeatTimeout) this.#post({ op: "ping" });
     }
-    this.#schedule(shortestPatience, () => {
+    this.#schedule(minHeartbeatTimeout, () => {
       const isOnline = this.connection.status === "online";
       if (isOnline) this.#post({ op: "ping" });
-      this.#schedule(isOnline ? 2 * this.#patience - shortestPatience : shortestPatience, () => {
+      this.#schedule(isOnline ? 2 * this.#patience - minHeartbeatTimeout : minHeartbeatTimeout, () => {
         // A large first value on a slow link looks like silence. It gets more time on the next connection.
-        const mayBeSlow = isOnline && (this.#newUntil > 0 || this.#patience > shortestPatience);
-        if (mayBeSlow) this.#patience = Math.min(2 * this.#patience, longestPatience);
+        const mayBeSlow = isOnline && (this.#newUntil > 0 || this.#patience > minHeartbeatTimeout);
+        if (mayBeSlow) this.#patience = Math.min(2 * this.#patience, maxHeartbeatTimeout);
         this.#lose(disconnected("not-run"));
       });
     });
   }
 
-  /** Gives up the connection, and schedules a try at the next address. After an error that is not transient the pause is the longest. */
+  /**
+   * Gives up the connection, and schedules an attempt at the next address. After an error that is not transient the delay is the longest.
+   */
   #lose(error: MartinelliError): void {
     this.#hangUp();
     this.#address = (this.#address + 1) % this.#addresses.length;

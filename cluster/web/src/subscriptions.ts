@@ -75,8 +75,8 @@ export function observe<I>(socket: Socket, kind: Observer<I>, handlers: I, optio
         await register(ref);
         failures = 0;
       } catch (error) {
-        const mayPass = error instanceof MartinelliError && (isTransient(error) || error.code === "Timeout");
-        if (!mayPass) throw error;
+        const isTemporary = error instanceof MartinelliError && (isTransient(error) || error.code === "Timeout");
+        if (!isTemporary) throw error;
         failures++;
       }
       await sleep(failures ? backoff(failures) : renew, during);

@@ -7,7 +7,7 @@
 // A silo makes the writes of one socket in order, but a retry could pass a later write. That is why writes of one part
 // wait for each other. The silo marks the first update that contains a write as `acknowledged`, and the watch drops the
 // layer in that step. A layer's `patch` has the elements or keys that the write changes, and is empty for other
-// variables. `inDoubt` says that a try has ended without an answer. `perform` (retry.ts) sends and repeats the request.
+// variables. `inDoubt` says that an attempt has ended without an answer. `perform` (retry.ts) sends and repeats the request.
 
 import { Pacer, Semaphore } from "./bursts.js";
 import type { Json } from "./codec.js";
@@ -35,7 +35,7 @@ interface Watch {
   show(): void;
 }
 
-/** What is under way for one variable or view. */
+/** The unfinished writes and the watches of one variable or view. */
 interface Activity {
   writes: Map<Request, Write>;
   last?: Write;
@@ -45,7 +45,7 @@ interface Activity {
 }
 
 /** A silo refuses more than 1,024 open requests of a socket. Writes leave most of them to calls and watches. */
-const mostOpenWrites = 256;
+const maxOpenWrites = 256;
 
 /** The only part of a register, a flag or a counter. No element has this identity. */
 const wholeValue = "";
@@ -81,7 +81,7 @@ function assignedBy({ put, update }: Change): string | undefined {
   return put?.length === 1 ? "whole" : undefined;
 }
 
-/** Says whether the later write assigns all that the earlier one does, and no more. */
+/** Reports whether the later write assigns exactly the same parts as the earlier write. */
 function overwrites(later: Layer, earlier: Layer): boolean {
   if (later.change.set !== undefined) return true;
   const assigned = assignedBy(later.change);
@@ -99,14 +99,14 @@ export class ThinStore implements Store {
   readonly #socket: Socket;
   readonly #timeout: number | undefined;
   readonly #activities = new Map<string, Activity>();
-  readonly #openWrites = new Semaphore(mostOpenWrites);
+  readonly #openWrites = new Semaphore(maxOpenWrites);
 
   constructor(socket: Socket, timeout?: number) {
     this.#timeout = timeout;
     this.#socket = socket;
   }
 
-  /** The offline store needs it for files, which do not go through a Store. */
+  /** The offline store needs the socket for files, which do not go through a Store. */
   get socket(): Socket {
     return this.#socket;
   }

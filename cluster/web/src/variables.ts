@@ -77,7 +77,7 @@ export interface Page<R> {
 }
 
 export interface PageOptions {
-  /** The most rows, from 1 to 10,000. The default is 50. */
+  /** The maximum number of rows, from 1 to 10,000. The default is 50. */
   limit?: number | undefined;
   after?: string | undefined;
 }

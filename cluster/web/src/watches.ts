@@ -94,7 +94,7 @@ export class Watches {
       } catch (error) {
         fail(typed(error));
       }
-      // A watcher may write. Those after it then get the newest value, once.
+      // A watcher may write. Later watchers then get the newest value, once.
       for (const watcher of shared.watchers) notify(() => watcher.onValue(shared.value));
     };
     const stop = this.#store.watch(shared.ref, show, fail);

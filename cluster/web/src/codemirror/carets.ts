@@ -16,7 +16,7 @@ export interface Caret {
 }
 
 export interface CaretOptions<V> {
-  /** Returns the name at another's caret. The default is the principal. */
+  /** Returns the label of another user's caret. The default is the principal. */
   label?: ((peer: Peer<V>) => string) | undefined;
   /** Returns a hue from 0 to 360. The default depends on the principal. */
   hue?: ((peer: Peer<V>) => number) | undefined;
@@ -144,7 +144,7 @@ class Carets<V extends Caret> {
   }
 }
 
-/** Shows the selections of the others, and tells them this editor's. `fields` are the rest of the value that it sets. */
+/** Shows the selections of other users, and sends them this editor's selection. `fields` are the other fields of the presence value. */
 export function sharedCarets<V extends Caret>(
   text: SharedText,
   presence: Presence<V>,

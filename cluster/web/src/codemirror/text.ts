@@ -12,7 +12,7 @@ import { hideReturns, withNewlines } from "./returns.js";
 /** Marks the transactions that the binding dispatches, so that they are not saved again. Its value says whether the text is open. */
 const fromText = Annotation.define<boolean>();
 
-/** The milliseconds between two keystrokes that undo takes back together. */
+/** The milliseconds between two keystrokes that undo reverts together. */
 const typingPause = 500;
 
 /** Keeps a carriage return as a character, so that positions are those of the text. */
@@ -157,7 +157,7 @@ class Binding {
   }
 }
 
-/** Makes an editor show and edit a text. The keys for undo and redo take back only this client's edits. */
+/** Makes an editor show and edit a text. The keys for undo and redo revert only this client's edits. */
 export function sharedText(text: SharedText): Extension {
   const isOpen = StateField.define({ create: () => text.isOpen, update: (was, transaction) => transaction.annotation(fromText) ?? was });
   // The command always returns true, so that CodeMirror's own history never runs.

@@ -6,7 +6,7 @@
 import type { Json } from "../codec.js";
 import { unitsOf } from "./unicode.js";
 
-/** Names a code point or an element for good: its writer and a counter, as in "7.12". */
+/** The permanent id of a code point or an element: its writer and a counter, as in "7.12". */
 export type Id = string;
 
 /** The root of the tree. It shows nothing. */
@@ -32,7 +32,7 @@ export interface Batch {
   /** The secret that lets this page write as `writer`. */
   seed?: string;
   writer?: string;
-  /** The deltas are what a sketch has lacked. This is the sum of the silo's state, to check the result. */
+  /** If set, the deltas are those that the page's sketch lacked. This is the checksum of the silo's state, to verify the result. */
   sum?: string;
   /** The watch ends, and the silo asks for a new sketch. There are no deltas. */
   again?: boolean;
@@ -75,15 +75,15 @@ export function sizeOf({ places, contents, moves, deleted }: Delta): number {
  */
 export function inPieces({ places, contents, moves, deleted }: Delta, size: number): Delta[] {
   const pieces: Partial<Delta>[][] = [];
-  let room = 0; // What the last delta can still take. With 0, the next part begins a new delta.
+  let remainingSize = 0; // What the last delta can still take. With 0, the next part begins a new delta.
   const add = (part: Partial<Delta>) => {
     const taken = sizeOf(merged([part]));
-    if (taken > room) {
+    if (taken > remainingSize) {
       pieces.push([]);
-      room = size;
+      remainingSize = size;
     }
     pieces.at(-1)?.push(part);
-    room -= taken;
+    remainingSize -= taken;
   };
   const [values, elements] = [new Map(contents), new Map(moves)];
   for (let [id, length, parent, isLeft] of places) {
@@ -96,7 +96,7 @@ export function inPieces({ places, contents, moves, deleted }: Delta, size: numb
     const element = elements.get(id);
     add({ places: [[id, length, parent, isLeft]], ...(element ? { moves: [[id, element]] } : { contents: [[id, value]] }) });
   }
-  room = 0;
+  remainingSize = 0;
   for (const run of deleted) add({ deleted: [run] });
   return pieces.map(merged);
 }

@@ -20,17 +20,17 @@ import { History } from "./history.js";
 import { type Author, Outbox, type Write } from "./outbox.js";
 import { Replica, type Trace } from "./replica.js";
 
-/** Why a text or a list has changed. "remote" includes edits that were refused and are taken back. */
+/** Why a text or a list has changed. "remote" includes edits that were refused and are rolled back. */
 export type Cause = "edit" | "undo" | "redo" | "remote";
 
-/** What a document tells its handles. If both fields are missing, only its status has changed. */
+/** The event that a document sends to its handles. If both fields are missing, only its status has changed. */
 export interface News {
   change?: { trace: Trace; cause: Cause; origin?: unknown };
   refusal?: { error: MartinelliError; values: Json[] };
 }
 
 /** The log is compacted when it has more deltas than this, and later for a long document. */
-const shortestLog = 256;
+const minLogLength = 256;
 
 /**
  * One text or list that a client has open. It shows the join of what it has received and of its unsaved writes.
@@ -48,7 +48,7 @@ export class Document implements Reader, Author {
   readonly #queuedCalls: (() => void)[] = [];
   /** All deltas that were received or saved: everything but the unsaved writes. A new replica is built from them. */
   #log: Delta[] = [];
-  /** Makes the ids of this page's insertions. It comes with the first whole state. */
+  /** Generates the ids of this page's insertions. It comes with the first whole state. */
   #idSource: IdSource | undefined;
   /** Replaces `#idSource` for edits that go to a node with friends (other users' browsers), who may see this seed. */
   #sharedIdSource: IdSource | undefined;
@@ -128,7 +128,7 @@ export class Document implements Reader, Author {
   }
 
   /**
-   * Returns what the feed may tell a silo that it has already. Only texts resume in that way, and lists get the whole
+   * Returns the deltas that the feed may report to a silo as already received. Only texts resume in that way, and lists get the whole
    * state.
    */
   known(): readonly Delta[] | undefined {
@@ -181,16 +181,16 @@ export class Document implements Reader, Author {
 
   /** Replaces a long log by one delta. It waits for unsaved writes: the replica has those, and the log must not. */
   #shortenLog(): void {
-    const isLong = this.#log.length > shortestLog + this.replica.order.width / shortestLog;
+    const isLong = this.#log.length > minLogLength + this.replica.order.width / minLogLength;
     if (isLong && this.outbox.writes.size === 0) this.#log = [this.replica.state()];
   }
 
   /** Calls the listeners. One may edit, and so call this again. Calls are queued, so that all listeners get the changes in order. */
   #tell(news: News): void {
     if (news.change?.trace.length) this.version++;
-    const isTelling = this.#queuedCalls.length > 0;
+    const isNotifying = this.#queuedCalls.length > 0;
     for (const listener of this.#listeners) this.#queuedCalls.push(() => this.#listeners.has(listener) && listener(news));
-    if (isTelling) return;
+    if (isNotifying) return;
     for (const tell of this.#queuedCalls) notify(tell);
     this.#queuedCalls.length = 0;
     if (this.#listeners.size === 0) queueMicrotask(() => this.#tidy());

@@ -1,4 +1,4 @@
-// Turns edits by position into deltas by id (delta.ts). `Document.change` makes one Draft for each edit, undo or redo. The draft
+// Turns edits by position into deltas by id (delta.ts). `Document.change` creates one Draft for each edit, undo or redo. The draft
 // collects the deltas to save, the acts that undo needs (history.ts), and the trace: the splices that the watchers get. A Run is a
 // range of consecutive ids, and a "place" is the position of an id in the replica's tree (replica.ts).
 //
@@ -12,7 +12,7 @@ import { type Delta, type Id, idAfter, rootId, type Run } from "./delta.js";
 import { jsonOf, type Replica, type Trace } from "./replica.js";
 import { countPoints } from "./unicode.js";
 
-/** Makes the ids of a page's insertions: `writer`, and a counter of which `last` is used. `seed` proves the right to use `writer`. */
+/** Generates the ids of a page's insertions: `writer`, and a counter of which `last` is used. `seed` proves the right to use `writer`. */
 export interface IdSource {
   readonly seed: string;
   readonly writer: string;
@@ -35,7 +35,7 @@ export function buildingOn(ids: Id[], idSource: IdSource): Delta {
   return { places: ids.map((id, i) => [idAfter(run[0], i), 1, id, false]), contents: [], moves: [], deleted: [run] };
 }
 
-/** What undo has to know of an edit. */
+/** The record of one operation of an edit, which undo needs to revert it. */
 export type Act = { kind: "insert"; run: Run } | { kind: "remove"; run: Run; value: Json; place: Id } | { kind: "move"; from: Id; to: Id };
 
 /** One change that is being made. Each of its edits is in the replica at once. */
@@ -52,7 +52,7 @@ export class Draft {
     this.#idSource = idSource;
   }
 
-  /** Returns the id that shows before a position. */
+  /** Returns the id of the visible character or element before a position. */
   before(position: number): Id {
     return position === 0 ? rootId : this.replica.idAt(position - 1);
   }

@@ -4,7 +4,7 @@
 //
 // On a new connection a text sends a sketch (sketch.ts) of what it has, so that the silo sends only the rest.
 //
-// The feed goes by the state of the node, its "phase":
+// The feed depends on the state of the node, its "phase":
 //
 //  - "unavailable": it watches a silo.
 //  - "loading": it watches a silo too, unless the copy is from a node already. Then it waits for the next node.
@@ -22,13 +22,13 @@ import { closed, type Socket } from "../socket.js";
 import type { Batch, Delta } from "./delta.js";
 import { Facts, narrowest } from "./sketch.js";
 
-/** In milliseconds. */
+/** The delay before the feed restarts after an error that may be temporary, in milliseconds. */
 const retryTime = 5000;
 
 /** The two ways to one variable, the socket and the node. The feed and the outbox of a document share it. */
 export class Routes {
   #session: Session | undefined;
-  /** Where the copy is from. */
+  /** The source of the document's replica. */
   source: "silo" | "node" | undefined;
   /** The node was built without this type of variables. */
   isUnsupported = false;
@@ -141,7 +141,7 @@ export class Feed {
       update: (update) => {
         const { again, sum, deltas } = update as Batch;
         if (sum) sketched?.add(deltas);
-        // The sums differ if the silo lacks something. Only its whole state says what.
+        // The checksums differ if the silo lacks something that the page has. Only the silo's whole state shows what is missing.
         if (again || (sum && sum !== sketched?.sum())) {
           // `again` in answer to a sketch says that the sketch was too narrow. Later it says that the silo has lost
           // track.
@@ -196,7 +196,7 @@ export class Feed {
             this.#reader.fail(typed(error));
           }
         },
-        // The node has no copy, or cannot reach a silo to overtake. This watch stays open, and the node goes on trying.
+        // The node has no copy, or cannot reach a silo to overtake. This watch stays open, and the node keeps trying.
         missing: () => {
           if (overtake && !meanwhile.signal.aborted) this.#watchNode(meanwhile.signal, true);
           overtake = false;

@@ -14,7 +14,7 @@ import type { Act, Draft } from "./draft.js";
 import type { Piece } from "./order.js";
 import { unitsOf } from "./unicode.js";
 
-const mostSteps = 1000;
+const maxSteps = 1000;
 /** `#restored` has one list, a bucket, for this many consecutive ids of a writer. */
 const bucketLength = 256;
 
@@ -25,7 +25,7 @@ interface Restored {
   as: Id;
 }
 
-/** Takes back the edits of one page, and leaves those of others. */
+/** The undo history of one page. It reverts that page's edits, and leaves those of other users. */
 export class History {
   readonly steps: Record<"undo" | "redo", Act[][]> = { undo: [], redo: [] };
   /** What undo has brought back, by the buckets of the old ids. An earlier step that names an old id applies to the new one too. */
@@ -40,7 +40,7 @@ export class History {
     const { undo, redo } = this.steps;
     if (!merge || !this.#mayMerge) undo.push([]);
     for (const act of acts) undo.at(-1)?.push(act);
-    if (undo.length > mostSteps) undo.shift();
+    if (undo.length > maxSteps) undo.shift();
     redo.length = 0;
     this.#mayMerge = true;
   }

@@ -23,7 +23,7 @@ export function widthOf(content: Content | undefined): number {
  * children, and only the last has other right children.
  */
 export class Piece {
-  /** It is undefined until the place has arrived. */
+  /** The parent's id. It is undefined until the piece's position in the tree has arrived. */
   parent: Id | undefined;
   isLeft = false;
   lefts: Piece[] = [];
@@ -64,7 +64,7 @@ export class Piece {
   }
 }
 
-/** Neighbouring pieces, with the sum of their widths. It has nothing to do with an atomic block. */
+/** A chunk of neighbouring pieces, with the sum of their widths. */
 interface Block {
   pieces: Piece[];
   width: number;
@@ -123,7 +123,7 @@ export class Order {
     return at;
   }
 
-  /** Returns the piece before one, also if that shows nothing. */
+  /** Returns the piece before the given piece, even if it is invisible. */
   previous(piece: Piece): Piece {
     const block = piece.block as Block;
     let found = block.pieces[block.pieces.indexOf(piece) - 1];

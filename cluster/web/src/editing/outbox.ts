@@ -32,24 +32,24 @@ export interface Write {
   readonly needsNode: boolean;
   /** It is set if the change may be divided. All parts of one change share this list of them. */
   readonly parts?: Write[];
-  /** It deletes, and waits until the parts that insert are saved. */
+  /** The write is a deletion that waits until the inserting parts of its change are saved. */
   isHeld?: boolean;
   /**
    * A part that deletes is sent with this delta, which depends on the insertions of the same change. If the silos refuse an insertion
    * that the node has stored, they then refuse the deletion too.
    */
   condition?: Delta;
-  /** It waits for a silo, and not for the node. */
+  /** The write goes directly to a silo, bypassing the node. */
   isDirect?: boolean;
-  /** A try has ended without an answer. */
+  /** An attempt has ended without an answer. */
   inDoubt?: boolean;
-  /** Since when the write is an orphan. */
+  /** The time at which the write became an orphan. */
   orphaned?: number | undefined;
 }
 
 /** The document, as its outbox sees it. */
 export interface Author {
-  /** Says whether the copy has all that a delta builds on. */
+  /** Reports whether the copy has all that a delta builds on. */
   supports(delta: Delta): boolean;
   saved(writes: Write[]): void;
   refused(writes: Write[], error: MartinelliError): void;
@@ -60,7 +60,7 @@ export interface Author {
 /** Waiting writes are sent as one request up to this many characters of JSON. */
 const largestBatch = 64 << 10;
 /** Above this size a divisible write is divided without trying it whole. A character takes up to 3 bytes, and limits are usually 1 MiB. */
-const largestWhole = 300 << 10;
+const maxUndividedSize = 300 << 10;
 /** For how many milliseconds a saved write is sent again if the next replica lacks it. */
 const repairTime = 5 * 60_000;
 /** For how many milliseconds an orphan waits for what it builds on, while the client is online. It is then refused. */
@@ -129,15 +129,15 @@ export class Outbox {
   /** Adds a deletion, an undo or a redo. It is divided if it is too large, because the user cannot make it in smaller steps. */
   addDivisible(write: Write): void {
     const { delta } = write.change;
-    this.#addParts(partsOf(write, sizeOf(delta) > largestWhole ? inPieces(delta, largestBatch) : [delta]));
+    this.#addParts(partsOf(write, sizeOf(delta) > maxUndividedSize ? inPieces(delta, largestBatch) : [delta]));
   }
 
-  /** Says whether something of a write is neither saved nor refused. */
+  /** Reports whether any part of a write is neither saved nor refused. */
   has(write: Write): boolean {
     return (write.parts ?? [write]).some((part) => this.writes.has(part));
   }
 
-  /** Gives the node all that waits for a silo. */
+  /** Passes all writes that are waiting for a silo to the node. */
   handOver(): void {
     this.#lacksCopy = false;
     for (const write of this.direct()) this.add(Object.assign(write, { isDirect: false }));
@@ -152,7 +152,7 @@ export class Outbox {
     );
   }
 
-  /** Sends again what a silo has confirmed, and a new state lacks. */
+  /** Resends the writes that a silo has confirmed but that a new state lacks. */
   repair(has: (delta: Delta) => boolean): void {
     this.#forgetOld();
     const lost = this.#recent.map(({ write }) => write).filter(({ change }) => !has(change.delta));
@@ -166,7 +166,7 @@ export class Outbox {
     return [...this.writes].filter(({ isDirect }) => isDirect);
   }
 
-  /** Takes back writes, and those other parts of their changes that have not been given to the node. */
+  /** Rolls back writes, together with the other parts of their changes that have not been passed to the node. */
   refuse(writes: Write[], error: MartinelliError): void {
     const unsent = writes.flatMap(({ parts = [] }) => parts.filter(({ isHeld, isDirect }) => isHeld === true || isDirect));
     const open = [...writes, ...unsent].filter((write) => this.writes.delete(write));
@@ -175,7 +175,7 @@ export class Outbox {
     if (open.length > 0) this.#author.refused(open, new MartinelliError({ code, message, status, field, fate }));
   }
 
-  /** Puts smaller writes in the place of one that was too large, if it can. */
+  /** Splits a write that was too large into smaller writes, and reports whether that was possible. */
   #divide(write: Write, { code }: MartinelliError): boolean {
     const { delta } = write.change;
     if (code !== "TooLarge" || !write.parts || !this.writes.has(write)) return false;
@@ -187,7 +187,7 @@ export class Outbox {
     return true;
   }
 
-  /** Insertions go at once, because later edits may build on them. None builds on a deletion. */
+  /** Sends insertions immediately, because later edits may depend on them, and holds back deletions, on which no edit depends. */
   #addParts(parts: Write[]): void {
     for (const part of parts) {
       if (inserts(part)) this.add(part);
@@ -208,7 +208,7 @@ export class Outbox {
     }
   }
 
-  /** Says whether the copy has all that a write builds on. */
+  /** Reports whether the copy has all that a write builds on. */
   #isSupported({ change, condition }: Write): boolean {
     return this.#author.supports(condition ? merged([change.delta, { places: condition.places }]) : change.delta);
   }
@@ -231,17 +231,17 @@ export class Outbox {
   /** Sends batches to a silo until no direct write is left. Only one such loop runs at a time. */
   async #sendAll(): Promise<void> {
     this.#isSending = true;
-    for (let failures = 0, putOff = 0; this.direct().length > 0 && !this.#life.aborted;) {
+    for (let failures = 0, unavailableCount = 0; this.direct().length > 0 && !this.#life.aborted;) {
       // Writes also wait while the login is refused.
       const error = await this.#routes.socket.ready(this.#life).then(() => this.#sendBatch(), typed);
       this.#expireOrphans();
       if (!error) {
-        failures = putOff = 0;
+        failures = unavailableCount = 0;
         continue;
       }
       // At the third such answer, and at each tenth after it, have the document compare its copy with the silos.
-      if (error.code === "Unavailable" && ++putOff % 10 === 3) this.#author.stuck();
-      // "Lost" comes from `#sendBatch` when no write can be sent now. No silo has failed, so the pause stays short.
+      if (error.code === "Unavailable" && ++unavailableCount % 10 === 3) this.#author.stuck();
+      // "Lost" comes from `#sendBatch` when no write can be sent now. No silo has failed, so the delay stays short.
       await sleep(backoff(error.code === "Lost" ? 2 : failures++, error), this.#life);
     }
     this.#isSending = false;
@@ -255,12 +255,12 @@ export class Outbox {
     if (expired.length > 0) this.refuse(expired, orphaned());
   }
 
-  /** Returns the writes for a silo that build on what the copy no longer has. */
+  /** Returns the direct writes that depend on ids which the replica no longer has. */
   orphans(): Write[] {
     return this.direct().filter((write) => !this.#isSupported(write));
   }
 
-  /** Sends one batch. It returns an error if the caller should pause before the next try. */
+  /** Sends one batch. It returns an error if the caller should pause before the next attempt. */
   async #sendBatch(): Promise<MartinelliError | undefined> {
     const batch = this.#nextBatch();
     if (!batch[0]) return orphaned();
@@ -268,7 +268,7 @@ export class Outbox {
     const certain = batch.filter(({ inDoubt }) => !inDoubt);
     try {
       this.#routes.checkSession();
-      // The document may end while this request is under way. Its refusal must then have the fate "unknown".
+      // The document may end while this request is in progress. Its refusal must then have the fate "unknown".
       for (const write of certain) write.inDoubt = true;
       await this.#routes.socket.send(writeOf(this.#routes.target, change), this.#life);
     } catch (thrown) {

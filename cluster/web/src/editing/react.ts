@@ -19,7 +19,7 @@ import { openText, type SharedText } from "./text.js";
 /** The callbacks of the latest render are used. Without `onError`, an error goes to the nearest error boundary. */
 export type HookOptions<V> = Omit<OpenOptions<V>, "signal">;
 
-/** Keeps a text or a list open while the component is mounted. It opens it anew for another login. */
+/** Keeps a text or a list open while the component is mounted. It opens it again for another login. */
 function useOpen<V, R extends { target: object }, S extends Shared<V>>(
   open: (client: Client, ref: R, options: OpenOptions<V>) => Promise<S>,
   ref: R | null,

@@ -10,7 +10,7 @@
 //
 //  - `parent` and `isLeft` are its place. `parent` is undefined until that has arrived.
 //  - `block` is set once the piece is in the order.
-//  - `content` is its characters or its element. A deletion drops the content for good, and the piece stays in the tree.
+//  - `content` is its characters or its element. A deletion drops the content permanently, and the piece stays in the tree.
 //  - `moved` is set in a place that an element was moved to, and is that element's piece. `moves` there lists such places.
 //  - `shown` is what is visible at the piece. Only `Order.show` sets it, because the order sums up the visible lengths.
 //
@@ -31,16 +31,16 @@ const longestPiece = 512;
 /**
  * A page's copy of a text or a list: Fugue (Weidner and Kleppmann, "The Art of the Fugue", 2023), by the rules of package crdt.
  *
- * Ids form a tree. The order is left children, the id, right children, and siblings go by their ids. The place, the content and
+ * Ids form a tree. The order is left children, the id, right children, and siblings are sorted by their ids. The place, the content and
  * the deletion of an id may arrive in any order, and more than once. Trees are deep, so nothing recurses. It does no I/O.
  */
 export class Replica {
   readonly order = new Order();
   /** The pieces of each writer, by their counters. */
   readonly #writers = new Map([[this.order.root.writer, [this.order.root]]]);
-  /** The pieces that the present join has changed. */
+  /** The pieces that the current join has changed. */
   readonly #touched = new Set<Piece>();
-  /** A writer has used an id twice. Only a new state tells what the silos have made of that. */
+  /** A writer has used an id twice. Only a new whole state shows how the silos have resolved the conflict. */
   isContradicted = false;
 
   constructor(readonly isText: boolean) {}
@@ -59,7 +59,7 @@ export class Replica {
     this.#touched.clear();
   }
 
-  /** Returns pieces that have exactly these ids. It makes empty ones for unknown ids. They are valid until the next join. */
+  /** Returns pieces that have exactly these ids. It creates empty ones for unknown ids. They are valid until the next join. */
   pieces(first: Id, length: number): Piece[] {
     const [writer, from] = parseId(first);
     const end = from + length;
@@ -125,14 +125,14 @@ export class Replica {
     return this.order.positionOf(piece) + (typeof piece.shown === "string" ? unitsOf(piece.shown, points) : points * widthOf(piece.shown));
   }
 
-  /** Says whether joining a delta would add nothing. */
+  /** Reports whether joining a delta would add nothing. */
   has({ places, deleted }: Delta): boolean {
     const isKnown = (piece: Piece) => piece.parent !== undefined && (piece.isDeleted || (piece.content ?? piece.moved) !== undefined);
     const hasPlaces = places.every(([id, length]) => this.pieces(id, length).every(isKnown));
     return hasPlaces && deleted.every((run) => this.pieces(...run).every(({ isDeleted }) => isDeleted));
   }
 
-  /** Says whether all ids that a delta inserts beside, moves or deletes are in the order. */
+  /** Reports whether all ids that a delta inserts beside, moves or deletes are in the order. */
   supports({ places, moves, deleted }: Delta): boolean {
     const needed = [...places.map(([, , parent]) => parent), ...moves.map(([, element]) => element)];
     const hasNeeded = needed.every((id) => this.positionOf(id, true) !== undefined);
@@ -151,7 +151,7 @@ export class Replica {
     return state;
   }
 
-  /** Returns the splices that lead to any other state. They go by ids, so an editor's caret stays at its character. */
+  /** Returns the splices that lead to any other state. They are based on ids, so an editor's caret stays at its character. */
   splicesTo(next: Replica): Trace {
     // Cut both replicas at each other's boundaries, so that pieces can be compared by their first ids. A piece stays if
     // the next state shows it too, unchanged and behind the last piece that has stayed. All others are removed or
@@ -314,9 +314,9 @@ export class Replica {
     this.#touched.add(place);
   }
 
-  /** Shows the content of a piece at its present place, and at no other. */
+  /** Shows the content of a piece at its current place, and at no other. */
   #refresh(piece: Piece, trace: Trace | undefined): void {
-    if (piece.moved) return; // A place is no element.
+    if (piece.moved) return; // The target of a move is not an element itself.
     const place = this.placeOf(piece);
     for (const other of [piece, ...(piece.moves ?? [])]) if (other !== place) this.#show(other, undefined, trace);
     this.#show(place, piece.content, trace);

@@ -30,18 +30,21 @@ export interface OpenOptions<V> {
   signal?: AbortSignal | undefined;
   /** Gets the error that ends the text or list, such as "Denied". Without it, the error goes to the console. */
   onError?: OnError | undefined;
-  /** Gets what edits had inserted that could not be saved, and were taken back. Without it, the error goes to the console. */
+  /**
+   * Receives the content inserted by edits that could not be saved and were rolled back. Without this callback, the error goes to the
+   * console.
+   */
   onRefusal?: ((error: MartinelliError, inserted: V) => void) | undefined;
 }
 
 export interface EditOptions {
-  /** Whether undo takes the edit back by itself (the default), with the one before, or never. */
+  /** Whether undo reverts the edit as a separate step (the default), together with the previous edit, or never. */
   undo?: "step" | "merge" | "never" | undefined;
   /** Watchers get this, so that an editor can skip its own edits. */
   origin?: unknown;
 }
 
-/** Gets splices to be made one after another. */
+/** Receives splices, which must be applied in order. */
 export type Watcher<V> = (splices: readonly Splice<V>[], about: { cause: Cause; origin: unknown }) => void;
 
 /** A place that stays at its character or element, but does not follow a move. It is the text form of Go's `crdt.Cursor`. */
@@ -61,7 +64,7 @@ export function documentOf(client: Client, target: Target, isText: boolean): Doc
   return document;
 }
 
-/** Makes a handle when the document has its first value. */
+/** Creates a handle when the document has its first value. */
 export function whenLoaded<S>(document: Document, signal: AbortSignal | undefined, make: () => S): Promise<S> {
   let forget: (() => void) | undefined;
   return new Promise<S>((resolve, reject) => {
@@ -99,7 +102,7 @@ export abstract class Shared<V> {
 
   protected abstract decode(values: Json[]): V;
 
-  /** In UTF-16 units, or in elements. */
+  /** The length, in UTF-16 units for a text and in elements for a list. */
   get length(): number {
     return this.document.replica.order.width;
   }
@@ -122,7 +125,7 @@ export abstract class Shared<V> {
     return this.document.history.steps.redo.length > 0;
   }
 
-  /** Reports each later change, until the result is called. */
+  /** Reports each later change, until the returned function is called. */
   watch(watcher: Watcher<V>): () => void {
     return this.#listen(({ change }) => {
       if (!change?.trace.length) return;
@@ -131,7 +134,7 @@ export abstract class Shared<V> {
     });
   }
 
-  /** Calls the listener when any property may have changed, until the result is called. */
+  /** Calls the listener when any property may have changed, until the returned function is called. */
   subscribe(listener: () => void): () => void {
     const tell = () => listener();
     const stops = [this.#listen(tell), onAbort(this.#closed.signal, tell)];
@@ -153,7 +156,7 @@ export abstract class Shared<V> {
     return cursor === `<${rootId}` ? this.length : this.document.replica.positionOf(cursor.slice(1), cursor.startsWith("<"));
   }
 
-  /** Takes back this client's last edit, and says whether there was one. What others have written stays. */
+  /** Reverts this client's last edit, and reports whether there was one. What others have written stays. */
   undo(): boolean {
     return this.#revert("undo");
   }

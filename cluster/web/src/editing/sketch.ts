@@ -21,7 +21,7 @@ export const narrowest = 128;
 /** The widest sketch has 400 KB, and so fits the usual `MaxBody`. */
 const widest = 8192;
 const rows = 3;
-/** No fact has characters on both sides of a multiple of this. */
+/** A fact about characters never spans a counter that is a multiple of this length. */
 const factLength = 64;
 
 /** The counters from `from` up to `end` of one writer. A span of places also has the parent and the side of its first id. */
@@ -82,7 +82,7 @@ export class Facts {
     toggle(0, this.#salt);
     let count = 0;
     this.#each((high, low) => {
-      const spread = (n: number) => stir(high ^ stir(low + n)) >>> 0;
+      const spread = (n: number) => mixBits(high ^ mixBits(low + n)) >>> 0;
       for (let row = 0; row < rows; row++) {
         const at = 4 + 12 * (row * width + (spread(row) % width));
         toggle(at, high);
@@ -94,7 +94,7 @@ export class Facts {
     return count < width / 4 ? "" : btoa(Array.from(new Uint8Array(words.buffer), (byte) => String.fromCharCode(byte)).join(""));
   }
 
-  /** Returns the XOR of all hashes. It is that of the silo if both have the same state. */
+  /** Returns the XOR of all hashes. It equals the silo's checksum if both sides have the same state. */
   sum(): string {
     let [highs, lows] = [0, 0];
     this.#each((high, low) => {
@@ -118,8 +118,8 @@ export class Facts {
       for (let at = 0; at < fact.length; at++) {
         const point = fact.codePointAt(at) as number;
         if (point > 0xffff) at++;
-        high = stir(high ^ point);
-        low = stir((low + high) | 0);
+        high = mixBits(high ^ point);
+        low = mixBits((low + high) | 0);
       }
       visit(high, low);
     };
@@ -148,19 +148,19 @@ export class Facts {
   }
 }
 
-/** Sorts spans, and joins those that overlap. It joins adjacent spans if `goesOn` accepts the second. */
-function joined(spans: Span[], goesOn: (span: Span) => boolean): Span[] {
+/** Sorts spans, and joins those that overlap. It joins adjacent spans if `continuesSpan` accepts the second. */
+function joined(spans: Span[], continuesSpan: (span: Span) => boolean): Span[] {
   const all: Span[] = [];
   for (const span of spans.sort((a, b) => a.from - b.from)) {
     const last = all.at(-1);
-    if (last && (span.from < last.end || (span.from === last.end && goesOn(span)))) last.end = Math.max(last.end, span.end);
+    if (last && (span.from < last.end || (span.from === last.end && continuesSpan(span)))) last.end = Math.max(last.end, span.end);
     else all.push(span);
   }
   return all;
 }
 
 /** The finalizer of MurmurHash3. Its result is signed, which is faster. */
-function stir(n: number): number {
+function mixBits(n: number): number {
   n = Math.imul(n ^ (n >>> 16), 0x85ebca6b);
   n = Math.imul(n ^ (n >>> 13), 0xc2b2ae35);
   return n ^ (n >>> 16);

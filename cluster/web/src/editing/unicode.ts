@@ -1,7 +1,7 @@
 // Conversions between code points and UTF-16 units. A text has one id for each code point, but JavaScript's positions count units.
 import type { Splice } from "../sequences.js";
 
-/** Says whether a position is between the two halves of a surrogate pair. */
+/** Reports whether a position is between the two halves of a surrogate pair. */
 export function splitsPair(text: string, at: number): boolean {
   return (text.codePointAt(at - 1) ?? 0) > 0xffff;
 }
@@ -24,7 +24,7 @@ export function wellFormed(text: string): string {
   return text.replace(/\p{Surrogate}/gu, "\ufffd");
 }
 
-/** Returns the shortest splice that makes one text of another, and splits no pair. */
+/** Returns the shortest splice that turns one text into another without splitting a surrogate pair. */
 export function difference(old: string, now: string): Splice<string> {
   const shorter = Math.min(old.length, now.length);
   let at = 0;

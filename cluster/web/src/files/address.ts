@@ -17,13 +17,16 @@ import { addressOfBlob } from "./watch.js";
 /** An address with which anybody can read one file as the user who has asked for it. */
 export interface FileAddress {
   readonly url: string;
-  /** When it ends, by this device's clock. `Revoke` ends it earlier. */
+  /** When the address expires, by this device's clock. `Revoke` invalidates it earlier. */
   readonly expires: Date;
 }
 
 /** How often in a row an address is replaced because its element has failed. The file may be one that the browser cannot decode. */
-const mostFailures = 3;
-/** In milliseconds. An address that has worked for so long has not failed in a row. Timers also look at the clock at this interval. */
+const maxFailures = 3;
+/**
+ * A failure after an address has worked for this many milliseconds does not count as consecutive. Timers also check the clock at this
+ * interval.
+ */
 const settleTime = 10_000;
 
 export function signAddress(
@@ -45,7 +48,7 @@ function elementsWith(url: string): (HTMLImageElement | HTMLMediaElement)[] {
   return [...all].filter(({ src }) => src === url);
 }
 
-/** Waits until an address must be replaced, and says whether that is because an element has failed. */
+/** Waits until an address must be replaced, and reports whether that is because an element has failed. */
 async function untilStale({ url, expires }: FileAddress, mayFail: boolean, signal: AbortSignal): Promise<boolean> {
   const due = Date.now() + Math.max(0.8 * (expires.getTime() - Date.now()), 1000);
   const stale = new AbortController();
@@ -75,8 +78,8 @@ function noteInterruption({ target }: Event): void {
   if (target instanceof HTMLMediaElement && target.error) interrupted.add(target);
 }
 
-/** Has the players of an address go on from their present positions, once they have loaded the next address. */
-function carryOver(url: string, signal: AbortSignal): void {
+/** Makes the players that use an address resume from their current positions, once they have loaded the next address. */
+function resumePlayers(url: string, signal: AbortSignal): void {
   for (const player of elementsWith(url)) {
     if (!("play" in player)) continue;
     const { currentTime, playbackRate, readyState } = player;
@@ -84,7 +87,7 @@ function carryOver(url: string, signal: AbortSignal): void {
     if (paused && readyState === 0) continue;
     if (player.preload === "none") player.preload = "metadata"; // Otherwise it would not load the next address.
     const resume = () => {
-      if (readyState > 0) Object.assign(player, { currentTime, playbackRate }); // One that has loaded nothing keeps the last position noted.
+      if (readyState > 0) Object.assign(player, { currentTime, playbackRate }); // Otherwise the last saved position stays.
       if (paused) player.pause();
       else player.play().catch(() => undefined); // If the browser wants a gesture, the user presses play.
     };
@@ -107,12 +110,15 @@ export async function watchAddress(
   let pause = new AbortController();
 
   function show(address: { url?: string; error?: MartinelliError }): void {
-    if (shown) carryOver(shown, life);
+    if (shown) resumePlayers(shown, life);
     if (!signal.aborted) onAddress(address);
     shown = address.url;
   }
 
-  /** Returns a Blob for an upload that the silos do not have yet, and if they cannot sign an address, as those of release 0.4. */
+  /**
+   * Returns a signed address. It returns a Blob instead for an upload that the silos do not have yet, or if the silos cannot sign
+   * addresses, as in release 0.4.
+   */
   async function obtain(): Promise<FileAddress | Blob> {
     const found = await device?.find(file);
     if (found?.upload) return found.blob;
@@ -140,7 +146,7 @@ export async function watchAddress(
       if (!shown) failures = 0;
       show({ url: address.url });
       const since = Date.now();
-      const hasFailed = await untilStale(address, failures < mostFailures, life);
+      const hasFailed = await untilStale(address, failures < maxFailures, life);
       failures = hasFailed && Date.now() - since < settleTime ? failures + 1 : 0;
       if (failures > 1) await sleep(pauseAfter(failures), life);
     } catch (thrown) {

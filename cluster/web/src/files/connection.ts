@@ -16,7 +16,7 @@ type Mode = "readonly" | "readwrite" | "create";
 export interface TransactOptions {
   /** How much the transaction stores. */
   bytes?: number;
-  /** The silos cannot do this work instead. So it waits longer, and also behind transactions that were given up. */
+  /** There is no fallback to the silos for this transaction. It therefore waits longer, even behind transactions that have timed out. */
   isEssential?: boolean;
   /**
    * Once `act` has returned, the commit is awaited without a limit. It can no longer be aborted for certain, so a failure would be a
@@ -25,7 +25,9 @@ export interface TransactOptions {
   awaitsCommit?: boolean;
 }
 
-/** A waiting transaction fails when no transaction has ended for so many seconds. Each `bytesPerSecond` being stored adds one. */
+/**
+ * A waiting transaction fails when no transaction has ended for this many seconds, plus one second per `bytesPerSecond` bytes being stored.
+ */
 const stallSeconds = 10;
 /** The same for essential work. It may wait behind a large file that another tab stores. */
 const essentialStallSeconds = 300;

@@ -23,7 +23,7 @@ export interface Upload {
   problem?: Problem | undefined;
 }
 
-/** A file that the silos have had. */
+/** A cached copy of a file that the silos have stored. */
 export interface Copy {
   /** The `fileId` of the target, and the key of the Blob. */
   file: string;
@@ -44,7 +44,7 @@ export interface Found {
 }
 
 export interface CopyLimits {
-  /** The most bytes of all copies. */
+  /** The limit on the total size of all copies, in bytes. */
   bytes: number;
   /** For how many milliseconds a copy lasts that no silo has confirmed. */
   time: number;
@@ -52,7 +52,7 @@ export interface CopyLimits {
 
 type Stores = Record<"uploads" | "copies" | "blobs", IDBObjectStore>;
 
-/** A copy counts as at least so many bytes. That bounds their number, and so the time that `#evict` takes. */
+/** A copy counts as at least this many bytes. That bounds their number, and so the time that `#evict` takes. */
 const smallestCopy = 64 << 10;
 
 export function fileId({ name, key = "" }: FileRef["target"]): string {
@@ -93,7 +93,7 @@ export class FileDatabase {
     this.#connection.close();
   }
 
-  /** Closes the connection until the next use. That of a frozen tab would keep `erase` waiting. */
+  /** Closes the connection until the next use. The open connection of a frozen tab would keep `erase` waiting. */
   disconnect(): void {
     this.#connection.disconnect();
   }
@@ -108,7 +108,10 @@ export class FileDatabase {
     return this.#withUpload(upload, async ({ blobs }, now) => ({ upload: now, blob: await resultOf<Blob>(blobs.get(now.id)) }));
   }
 
-  /** Stores an upload durably. If the browser has no room, all copies make way for it. It is essential if it cannot be sent now. */
+  /**
+   * Stores an upload durably. If the browser's storage quota is exceeded, all cached copies are evicted. Set `isEssential` if the upload
+   * cannot be sent now.
+   */
   async add(upload: Omit<Upload, "id">, blob: Blob, isEssential: boolean): Promise<void> {
     const add = async ({ uploads, blobs }: Stores) => {
       const known = await resultOf<Upload[]>(uploads.index("file").getAll(upload.file));
@@ -129,7 +132,7 @@ export class FileDatabase {
     }
   }
 
-  /** Changes an upload, and says whether it still exists. */
+  /** Changes an upload, and reports whether it still exists. */
   async update(upload: Upload, change: Pick<Upload, "replaces" | "problem">): Promise<boolean> {
     return (await this.#withUpload(upload, ({ uploads }, now) => uploads.put({ ...now, ...change }))) !== undefined;
   }
@@ -175,7 +178,7 @@ export class FileDatabase {
     });
   }
 
-  /** Keeps what a silo has just sent, confirmed or stored, if it fits into the limit. */
+  /** Caches a file that a silo has just sent, confirmed or stored, if it fits into the limit. */
   async keep(file: string, { blob, version, tag }: Found): Promise<void> {
     if (Math.max(blob.size, smallestCopy) > this.#limits.bytes) return this.forget(file);
 
@@ -194,7 +197,7 @@ export class FileDatabase {
     await this.#connection.transact("readwrite", (stores) => dropCopy(stores, file));
   }
 
-  /** Deletes the copies that have expired, and the least recently used ones beyond so many bytes. It never deletes an upload. */
+  /** Deletes the copies that have expired, and the least recently used ones beyond this many bytes. It never deletes an upload. */
   async evict(bytes = this.#limits.bytes): Promise<void> {
     await this.#connection.transact("readwrite", (stores) => this.#evict(stores, bytes));
   }

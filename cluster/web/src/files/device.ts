@@ -1,4 +1,4 @@
-// The files of an offline store, as one tab sees them. `offline()` (../offline/index.ts) makes a DeviceFiles for each client. All tabs of
+// The files of an offline store, as one tab sees them. `offline()` (../offline/index.ts) creates a DeviceFiles for each client. All tabs of
 // a user share the database (database.ts), and tell each other on a BroadcastChannel which file's uploads have changed. uploader.ts
 // sends the uploads, and watch.ts shows them. The WebAssembly node knows nothing of files.
 import type { HttpClient } from "../calls.js";
@@ -27,7 +27,7 @@ export interface RefusedUpload {
 /** The milliseconds after which the uploads are read again if that has failed. */
 const rereadTime = 2000;
 
-/** The listeners of all clients. One that is called for another client's file only looks at its own again. */
+/** The listeners of all clients, by file. A listener that is called for another client's file merely checks its own file again. */
 const fileListeners = /* @__PURE__ */ new Map<string, Set<() => void>>();
 
 /** Calls the listener when this device has changed a file, until the signal aborts. */
@@ -46,7 +46,7 @@ export function deviceOf(client: HttpClient): DeviceFiles | undefined {
   return (client as Partial<Client<{ files?: DeviceFiles }>>).offline?.files;
 }
 
-/** What the device does with its database. One kind may fail while the others succeed. */
+/** The kinds of database operation. One kind may fail while the others succeed. */
 type Work = "list" | "read" | "store" | "delete";
 
 export class DeviceFiles {
@@ -57,9 +57,9 @@ export class DeviceFiles {
   refused: readonly RefusedUpload[] = [];
   /** Why an upload of this tab has failed, and will be repeated. */
   waits: string | undefined;
-  /** Why the database has failed. It ends when the same kind of work succeeds. */
+  /** The database's error. It is cleared when an operation of the same kind succeeds. */
   error: MartinelliError | undefined;
-  /** Is told how many waiting uploads were in a database that the browser has deleted. */
+  /** Is called with how many waiting uploads were in a database that the browser has deleted. */
   onLost: ((uploads: number) => void) | undefined;
 
   readonly #name: string;
@@ -157,7 +157,9 @@ export class DeviceFiles {
     return result;
   }
 
-  /** Refuses the waiting uploads, and deletes the copies. They belong to a cluster that the silos no longer are. */
+  /**
+   * Marks the waiting uploads as refused, and deletes the copies. They belong to a different cluster than the one that the silos now form.
+   */
   async startOver(): Promise<void> {
     const problem: Problem = {
       name: "StartedOver",

@@ -101,7 +101,7 @@ export async function save(client: HttpClient, ref: FileRef, content: Blob): Pro
 
 /**
  * Returns a signed address of a file, for `<img src>`, `<video src>` or a link. It needs no login, supports ranges, and lasts for
- * `APIConfig.AddressTime`. The rules are asked at each request, for the present user. The error's code is "NoFile" if the key has none.
+ * `APIConfig.AddressTime`. The rules are asked at each request, for the current user. The error's code is "NoFile" if the key has none.
  */
 export function fileAddress(client: HttpClient, ref: FileRef, options: AddressOptions = {}): Promise<FileAddress> {
   return signAddress(client, ref, { signal: options.signal, name: options.name });

@@ -59,7 +59,7 @@ export function useFileUrl(ref: FileRef | null, version?: string | number): File
 
 type Watch<T> = (client: Client, ref: FileRef, report: (value: T) => void, signal: AbortSignal, name?: string) => Promise<void>;
 
-/** Returns what a watch has last reported for the present reference and login. */
+/** Returns what a watch has last reported for the current reference and login. */
 function useWatch<T>(ref: FileRef | null, watch: Watch<T>, name?: string): T | undefined {
   const client = useClient();
   const stable = useStable(ref);

@@ -28,7 +28,7 @@ export interface Request {
   signal?: AbortSignal | undefined;
   if?: string | undefined;
   onProgress?: ((progress: Progress) => void) | undefined;
-  /** Is told each error after which the request is repeated. With it, the repetitions have no time limit. */
+  /** Is called with each error after which the request is repeated. With it, the repetitions have no time limit. */
   onRetry?: (error: MartinelliError) => void;
   /** The caller repeats the request, and keeps the file itself. So it bypasses the browser's cache. */
   once?: boolean;
@@ -61,7 +61,10 @@ interface Shared {
 
 const shared = /* @__PURE__ */ new WeakMap<HttpOptions, Shared>();
 
-/** So many uploads fit into the memory that a silo always grants a user. HTTP/2 would otherwise send hundreds at once. */
+/**
+ * The limit on concurrent uploads. This many fit into the memory that a silo always grants a user. HTTP/2 would otherwise send hundreds at
+ * once.
+ */
 const uploadsAtOnce = 6;
 
 export async function request<T>(client: Sender, ref: FileRef, what: Request, read: Read<T>): Promise<T> {
@@ -91,11 +94,11 @@ export async function request<T>(client: Sender, ref: FileRef, what: Request, re
   }
 
   if (what.content && state.uploads >= uploadsAtOnce) token().catch(() => undefined); // Notes the user. The attempt reports an error.
-  return what.content ? inTurn(state, signal, repeat) : repeat();
+  return what.content ? runQueued(state, signal, repeat) : repeat();
 }
 
-/** Runs an upload when fewer than `uploadsAtOnce` are running. One that ends passes its place on. */
-async function inTurn<T>(state: Shared, signal: AbortSignal, upload: () => Promise<T>): Promise<T> {
+/** Runs an upload when fewer than `uploadsAtOnce` are running. An upload that ends starts the next one in the queue. */
+async function runQueued<T>(state: Shared, signal: AbortSignal, upload: () => Promise<T>): Promise<T> {
   if (state.uploads < uploadsAtOnce) state.uploads++;
   else {
     let start: () => void = () => undefined;
@@ -111,7 +114,7 @@ async function inTurn<T>(state: Shared, signal: AbortSignal, upload: () => Promi
   }
 }
 
-/** Returns a function that says whether the client still has its present user. A request that waits must not be sent as another. */
+/** Returns a function that reports whether the client still has its current user. A waiting request must not be sent as another user. */
 function userOf(client: Sender): () => boolean {
   const socket = client[socketKey] as Link | undefined;
   const { session, login } = socket ?? {};
@@ -151,13 +154,13 @@ async function attempt<T>(state: Shared, token: Token, ref: FileRef, what: Reque
   }
 }
 
-/** Is `errorOf` for a response without a body. */
+/** The equivalent of `errorOf` for a response without a body. */
 function statusError({ status }: Response): MartinelliError {
   const message = `The server has answered with status ${status}`;
   return new MartinelliError({ code: "BadStatus", message, fate: "not-run", status, retry: status === 408 || status === 429 });
 }
 
-/** Returns the milliseconds before the next attempt of work that never gives up. They double, up to half a minute. */
+/** Returns the delay in milliseconds before the next attempt of work that is retried forever: exponential backoff, up to 30 seconds. */
 export function pauseAfter(failures: number, error?: unknown): number {
   const pause = Math.min(500 * 2 ** failures, 30_000);
   return (error instanceof MartinelliError ? (error.retryAfter ?? 0) * 1000 : 0) + (pause * (1 + Math.random())) / 2;
@@ -211,7 +214,7 @@ async function prepare(token: Token, address: string, { target }: FileRef, what:
     // A name that was cut may end in half a character, which encodeURIComponent refuses.
     if (what.name) headers.set("Martinelli-File-Name", encodeURIComponent(what.name.replace(/\p{Surrogate}/gu, "\ufffd")));
     const key = encodeURIComponent(target.key ?? "");
-    // URLs lose these segments, so such a key goes into the query.
+    // URL normalization drops these path segments, so such a key goes into the query string.
     const url = `${address}/${what.route ?? "files"}/${target.name}/${["", ".", ".."].includes(key) ? `-?key=${key}` : key}`;
     return { url, headers };
   } catch (cause) {

@@ -14,10 +14,10 @@ import { checkReadable, type DeviceFiles } from "./device.js";
 import { pauseAfter, request, type Sender, sizeOf, storedInfo, tagOf } from "./request.js";
 
 const filesAtOnce = 3;
-/** A silo reads at most so many bytes of an upload that it refuses. */
-const mostDiscarded = 256 << 10;
+/** A silo reads at most this many bytes of an upload that it refuses. */
+const maxDiscardedBytes = 256 << 10;
 
-/** The work on one upload: the wait for its lock, one attempt, and the pause after a failure. */
+/** The work on one upload: the wait for its lock, one attempt, and the delay after a failure. */
 interface Job {
   readonly version: string;
   readonly login: number;
@@ -25,7 +25,7 @@ interface Job {
   isSending: boolean;
 }
 
-/** Says whether repeating an upload will not help. A login that has expired, or a proxy without silos, is no reason to give up. */
+/** Reports whether repeating an upload will not help. A login that has expired, or a proxy without silos, is no reason to give up. */
 function isRefusal(error: MartinelliError): boolean {
   const { status = 0 } = error;
   const cannotBeSent = error.code === "Unreadable" || error.cause instanceof URIError;
@@ -42,7 +42,7 @@ export class Uploader {
   readonly #client: Sender;
   readonly #socket: Socket;
   readonly #store: OfflineStore;
-  /** By file, so that the uploads of one key keep their order. */
+  /** The running jobs, at most one per file, so that the uploads of one key keep their order. */
   readonly #jobs = new Map<string, Job>();
   readonly #failures = new Map<string, number>();
   #isListening = false;
@@ -61,7 +61,7 @@ export class Uploader {
       else void device.resume();
     };
     for (const type of ["freeze", "resume"]) document.addEventListener(type, freeze, { signal: device.life });
-    // Only Chromium has those events. These tell of the back/forward cache.
+    // Only Chromium has "freeze" and "resume". The following events report entering and leaving the back/forward cache.
     for (const type of ["pagehide", "pageshow"]) addEventListener(type, freeze, { signal: device.life });
   }
 
@@ -73,7 +73,7 @@ export class Uploader {
       this.#isListening = true;
       socket.listen(() => this.#advance()); // This connects, which a client without uploads may never need.
     }
-    // The node is not online at another cluster, or at one that has gone back in time.
+    // The node does not report "online" when it reaches a different cluster, or a cluster whose state has gone back in time.
     const isReady = !this.#isFrozen && socket.connection.principal === user && ["online", "unavailable"].includes(this.#store.status.state);
     if (!isReady) this.#failures.clear();
     for (const job of this.#jobs.values()) {
@@ -123,7 +123,7 @@ export class Uploader {
     job.isSending = true;
     try {
       const tag = await this.#send(upload, blob, signal);
-      // The file is on the silos, so a copy that does not fit is no failure.
+      // The file is on the silos, so a copy that does not fit is not a failure.
       await this.#device.keep(upload.file, { blob, version: upload.version, tag });
       await database.finish(upload);
     } catch (error) {
@@ -140,7 +140,7 @@ export class Uploader {
     const replaces = upload.replaces ?? present?.tag ?? "none";
     if (!upload.replaces && !(await this.#device.database.update(upload, { replaces }))) throw new Error("It was cancelled");
     if (!present || present.tag === replaces) {
-      if (content.size >= mostDiscarded) await this.#check(upload, content, signal);
+      if (content.size >= maxDiscardedBytes) await this.#check(upload, content, signal);
       // The silos abort an upload that is slower than 1 KiB per second. This ends one whose connection has fallen silent.
       const limited = AbortSignal.any([signal, AbortSignal.timeout(2 * defaultTimeout + content.size)]);
       const what = { method: "PUT", content, if: replaces, signal: limited, user: this.#device.user, once: true } as const;

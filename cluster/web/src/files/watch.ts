@@ -1,5 +1,5 @@
 // Follows one file for `useFile` (react.ts). Each round shows what the device has (device.ts), and then asks a silo whether that is still
-// the key's file. The next round begins when the device changes the file, when the client connects, or after a pause if the silos have
+// the key's file. The next round begins when the device changes the file, when the client connects, or after a delay if the silos have
 // sent no file.
 import type { Client } from "../client.js";
 import { fromProblem, isTransient, type MartinelliError, typed } from "../errors.js";
@@ -47,7 +47,7 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
   let shown: (Found & { url: string }) | undefined;
   let round = new AbortController();
   let isPaused = false;
-  /** What the device has found too late for the last round. */
+  /** The result of a lookup on the device that arrived too late for the previous round. */
   let late: Found | undefined;
 
   function show(state: FileState["state"], found?: Found, error?: MartinelliError): void {
@@ -90,7 +90,7 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
       show(problem ? "refused" : "waiting", found, problem && fromProblem(problem));
       return undefined;
     }
-    if (!shown?.upload) found ??= shown; // The device may have had no room for it.
+    if (!shown?.upload) found ??= shown; // The device may have had no storage space for it.
     if (found || shown) show(found ? "ready" : "loading", found);
     try {
       const known = found;

@@ -12,7 +12,10 @@ export { relay } from "./relay.js";
 
 /** One side of an invitation between two browsers. */
 export interface Meeting {
-  /** What the other device must give to `accept`: the invitation, or the reply to it. It is empty if that needs nothing more. */
+  /**
+   * The text that the other device must pass to `accept`: the invitation, or the reply to it. It is empty if that device needs nothing
+   * more.
+   */
   readonly text: string;
   /** Resolves with the other's principal when the two are connected, or with "" for a device of this user. Nobody has to await it. */
   readonly connected: Promise<string>;
@@ -36,7 +39,7 @@ export async function unshare(store: OfflineStore, ...refs: Source[]): Promise<v
   await tabOf(store).request({ op: "unshare", targets: refs.map(({ target }) => target) });
 }
 
-/** Makes an invitation for one other browser. It lasts for ten minutes, needs no silo, and gives no rights. */
+/** Creates an invitation for one other browser. It lasts for ten minutes, needs no silo, and gives no rights. */
 export function invite(store: OfflineStore): Promise<Meeting> {
   return meet(store, "invite", "");
 }

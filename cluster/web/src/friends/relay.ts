@@ -8,14 +8,14 @@ import { onAbort } from "../retry.js";
  * The limit of bytes that wait to be sent. The node has up to 2 MiB unconfirmed, so more piles up only if the other side confirms what
  * it has not read.
  */
-const mostBuffered = 8 << 20;
+const maxBufferedBytes = 8 << 20;
 
 /** Runs one connection of WebRTC for a worker, which has none itself. The Vite plugin passes this to `offline`. */
 export const relay: Relay = (port, iceServers, life) => {
   const tell = (report: Report) => port.postMessage(report);
   let connection: RTCPeerConnection | undefined;
   let channel: RTCDataChannel | undefined;
-  /** Why the browser has made no connection. */
+  /** The error that kept the browser from creating the connection. */
   let refusal: unknown;
   const end = () => {
     connection?.close();
@@ -53,7 +53,7 @@ export const relay: Relay = (port, iceServers, life) => {
       else if (order.type === "end") {
         forget();
         end();
-      } else if (channel && channel.bufferedAmount <= mostBuffered) channel.send(order.data as never);
+      } else if (channel && channel.bufferedAmount <= maxBufferedBytes) channel.send(order.data as never);
       else throw new RangeError("The other side does not read");
     } catch (error) {
       refusal ??= error;

@@ -43,7 +43,8 @@ export function onLateErasure(wasErased: () => boolean, signal: AbortSignal, era
 }
 
 export function removeCacheMarker(store: string): void {
-  // A process tells no other of a removal if its own copy still lacks the marker. So this writes one first.
+  // A browser process does not notify other processes of a removal if its own copy of localStorage lacks the marker. So write the marker
+  // first.
   withLocalStorage((storage) => storage.setItem(keyOf(store), ""));
   withLocalStorage((storage) => storage.removeItem(keyOf(store)));
 }

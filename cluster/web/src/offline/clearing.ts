@@ -6,19 +6,16 @@ import { MartinelliError } from "../errors.js";
 import { sleep } from "../retry.js";
 import { cleared, type NodeStatus } from "./messages.js";
 
-/**
- * What a tab knows of deletions of its database. It goes by the statuses, because the worker that runs the node may end without
- * notice.
- */
+/** Tracks deletions of a tab's database. It relies on the node's statuses, because the worker that runs the node may end without notice. */
 export class Clearing {
   /** The last status, if its node has no database. */
   #status: NodeStatus | undefined;
-  /** How often a node with a database has followed one without. */
+  /** How often a node without a database has been replaced by a node that has one. */
   #recoveries = 0;
   #lost = 0;
   /** The loss with which a flush has failed. */
   #reported: MartinelliError | undefined;
-  /** Says how many changes have ended with a node that had no database. */
+  /** The error that reports how many changes were lost when a node without a database ended. */
   loss: MartinelliError | undefined;
 
   note(status: NodeStatus): void {

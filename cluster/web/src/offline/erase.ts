@@ -77,13 +77,13 @@ async function eraseJournal(store: string): Promise<void> {
   const directory = await storageManager()
     ?.getDirectory?.()
     .catch(() => undefined); // A private window may have none.
-  for (let tries = 1; ; tries++) {
+  for (let attempts = 1; ; attempts++) {
     try {
       await directory?.removeEntry(`martinelli-journal-${encodeURIComponent(store)}`);
       return;
     } catch (error) {
       if ((error as DOMException).name === "NotFoundError") return;
-      if (tries === 100) throw error;
+      if (attempts === 100) throw error;
       await new Promise((resume) => setTimeout(resume, 100));
     }
   }

@@ -21,7 +21,7 @@ interface Task {
   id: string;
   tab: string;
   life: AbortController;
-  /** How far a watch of deltas has come. */
+  /** The position that a watch of deltas has reached. */
   after?: string | undefined;
   /** The newest page of a query. The node hands it over, because a read would go through the whole source again. */
   page?: string | undefined;
@@ -63,7 +63,7 @@ export class Host {
   /** The watches whose target the node has a copy of. `#due` has those of them that must be sent a new value. */
   readonly #watches = new Map<Task, Target>();
   readonly #due = new Map<Task, Target>();
-  /** They wake the watches that wait for a copy. */
+  /** The functions that wake the watches which are waiting for a copy. */
   readonly #sleepers = new Set<() => void>();
   /** The end of the chain of promises in which writes and the sending of values run. */
   #queue: Promise<unknown> = Promise.resolve();
@@ -72,14 +72,14 @@ export class Host {
   #openWrites = 0;
   #rescue: ReturnType<typeof setTimeout> | undefined;
   status: NodeStatus = { pending: 0, refused: 0 };
-  /** Is called after `resign`, or when a node without a database has nothing more to hand in. Close the host then. */
+  /** Is called after `resign`, or when a node without a database has nothing more to push. The callback should close the host. */
   onSpent: (() => void) | undefined;
 
   /** `onGone` calls `act` when a tab has ended. */
   constructor(node: EdgeNode, post: (message: FromHost) => void, onGone: (tab: string, act: () => void) => void) {
     this.#node = node;
     this.#onGone = onGone;
-    // What fails because the node closes stays unanswered. The tabs repeat it at the next host.
+    // Requests that fail because the node is closing stay unanswered. The tabs repeat them at the next host.
     this.#post = (message) => this.#life.signal.aborted || post(message);
   }
 
@@ -159,7 +159,8 @@ export class Host {
     const { signal } = task.life;
     if (ask.op === "watch") return this.#watch(task, ask.target, ask.overtake);
     if (ask.op === "write") {
-      // A take waits for a silo. Tabs do not predict it, so it can run outside the queue.
+      // A take (a subtraction from a bounded counter) waits for a silo. Tabs do not show it optimistically, so it can run outside the
+      // queue.
       const isTake = ask.edits.every(({ change }) => change.take !== undefined);
       this.#openWrites++;
       return (isTake ? this.#write(task, ask, takeTime) : this.#enqueue(() => this.#write(task, ask, queuedTaskTime))).finally(() => {
@@ -253,19 +254,22 @@ export class Host {
     if (storage?.name !== cleared || this.#life.signal.aborted) return;
     // An offline node waits for a silo without a limit, unless the silos do not match its database and will take
     // nothing.
-    const mayCome = offline && !["WentBack", "OtherCluster"].includes(offline.name);
-    if (pending > 0 && mayCome) return;
+    const mayReconnect = offline && !["WentBack", "OtherCluster"].includes(offline.name);
+    if (pending > 0 && mayReconnect) return;
     // Each new status restarts this timer, and so does the end of each write.
     this.#rescue = setTimeout(() => this.#openWrites > 0 || this.onSpent?.(), pending > 0 ? rescueTime : 0);
   }
 
   /** Sends the chosen watches a value, even if the node has signalled no change. */
-  #refresh(isMeant: (target: Target) => boolean): void {
-    for (const [task, target] of this.#watches) if (isMeant(target)) this.#due.set(task, target);
+  #refresh(isSelected: (target: Target) => boolean): void {
+    for (const [task, target] of this.#watches) if (isSelected(target)) this.#due.set(task, target);
     void this.#publish();
   }
 
-  /** Sends the values that are due. It rests as long as it has worked, so that a large variable leaves time for writes. */
+  /**
+   * Sends the values that are due. After each batch it sleeps for as long as the batch took, so that a large variable leaves time for
+   * writes.
+   */
   async #publish(): Promise<void> {
     if (this.#isPublishing) return;
     this.#isPublishing = true;
@@ -273,9 +277,9 @@ export class Host {
     this.#isPublishing = false;
   }
 
-  /** Returns the milliseconds that it took. */
+  /** Sends one batch of values, and returns how many milliseconds that took. */
   async #sendValues(): Promise<number> {
-    const began = performance.now();
+    const startTime = performance.now();
     const due = [...this.#due];
     this.#due.clear();
     const values = new Map<string, { ids: string[]; json: string }>();
@@ -301,6 +305,6 @@ export class Host {
     // Store the values before the tabs see them. The next host begins with the database, and must not show older ones.
     await this.#node({ op: "persist" });
     this.#post({ type: "values", values: [...values.values()] });
-    return performance.now() - began;
+    return performance.now() - startTime;
   }
 }

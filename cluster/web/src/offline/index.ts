@@ -87,7 +87,7 @@ function protectUnsentChanges(tab: Tab): void {
       storageError?.code === cleared ? pending + unsaved > 0 : unsaved > 0 && ["loading", "connecting"].includes(state);
     if (isOnlyInMemory) addEventListener("beforeunload", confirmLeaving);
     else removeEventListener("beforeunload", confirmLeaving);
-    // Firefox asks the user, so this waits until there is something to lose.
+    // Firefox prompts the user for persistent storage, so request it only when there are changes that could be lost.
     if (hasAsked || state !== "offline" || pending === 0) return;
     hasAsked = true;
     storageManager()

@@ -18,11 +18,11 @@ import { onLateErasure, setCacheMarker } from "./cache-marker.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { Announcement, FromHost, FromWorker, Message, Settings, Stage, ToHost, ToWorker } from "./messages.js";
 
-/** What a tab hears of its hosts. */
+/** Receives the messages and state changes of a tab's hosts. */
 export interface LineListener {
   /** A host's messages begin with one announcement. Its last answers and statuses may come after `down`. */
   message(message: FromHost): void;
-  /** There is no host now. With an error, none is to be expected. */
+  /** There is currently no host. If there is an error, no new host is expected. */
   down(error?: MartinelliError): void;
   /** The page has returned from the back/forward cache. Answers may be lost, and no host knows which writes the tab has made. */
   returned(): void;
@@ -40,14 +40,14 @@ export interface Line {
 export type Connect = (port: MessagePort, life: AbortSignal) => void;
 
 /** How often a tab starts a worker again whose node has crashed. */
-const mostCrashes = 3;
-const longestPause = 30_000;
+const maxCrashes = 3;
+const maxDelay = 30_000;
 
 function newTabName(): string {
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
 }
 
-/** The line of a browser. It also runs this tab's worker. */
+/** The browser's implementation of Line, the connection between a tab and its host. It also runs this tab's worker. */
 export class BrowserLine implements Line {
   tab = newTabName();
   readonly #settings: Settings;
@@ -56,7 +56,7 @@ export class BrowserLine implements Line {
   readonly #connect: Connect | undefined;
   #listener!: LineListener;
   #life!: AbortSignal;
-  /** Aborting it releases the locks and the channel that belong to the present name of the tab. */
+  /** Aborting it releases the locks and the channel that belong to the current name of the tab. */
   #membership = new AbortController();
   #channel: BroadcastChannel | undefined;
   #host: string | undefined;
@@ -110,7 +110,7 @@ export class BrowserLine implements Line {
 
   #followPage(): void {
     const signal = this.#life;
-    // A frozen tab would keep the store, and serve nobody.
+    // A frozen tab would keep the store locked without serving other tabs.
     document.addEventListener("freeze", () => this.#stopWorker(), { signal });
     document.addEventListener("resume", () => this.#startWorker(), { signal });
 
@@ -131,7 +131,7 @@ export class BrowserLine implements Line {
       onLateErasure(wasErased, signal, () => this.#listener.erased());
     };
     addEventListener("pagehide", hide, { signal });
-    // It captures, so that it runs before the application's listeners, which may write.
+    // Listen in the capture phase, to run before the application's listeners, which may write.
     addEventListener("pageshow", show, { signal, capture: true });
   }
 
@@ -231,21 +231,21 @@ export class BrowserLine implements Line {
 
   /**
    * Handles a failure of this tab's worker. A crashed node restarts at once, a few times. A download is tried again
-   * after a pause. So is lost storage, which counts as an error only if several new workers lack it too. A failure to open the database
+   * after a delay. So is lost storage, which counts as an error only if several new workers lack it too. A failure to open the database
    * is not tried again here.
    */
   #failed(stage: Stage, problem: Problem): void {
     this.#stopWorker();
     const failures = ++this.#failures[stage];
-    if (stage === "run" && failures <= mostCrashes) {
+    if (stage === "run" && failures <= maxCrashes) {
       this.#startWorker();
       return;
     }
 
     if (stage === "storage") void repairStorage();
-    const pause = Math.min(250 * 2 ** failures, longestPause);
+    const pause = Math.min(250 * 2 ** failures, maxDelay);
     if (stage === "download" || stage === "storage") this.#restart = setTimeout(() => this.#startWorker(), pause);
-    if (stage === "storage" && failures <= mostCrashes) return;
+    if (stage === "storage" && failures <= maxCrashes) return;
 
     this.#error = fromProblem({ ...problem, fate: "not-run" });
     this.#seekHost();

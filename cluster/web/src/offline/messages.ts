@@ -16,7 +16,7 @@ export type Ask =
   | { op: "read"; target: Target }
   /** With `overtake`, the first value waits until the node has all that the silos have now. */
   | { op: "watch"; target: Target; overtake: boolean }
-  /** A tab numbers its writes, and has one under way. Several edits are a group. */
+  /** A tab numbers its writes, and has one in progress. Several edits are a group. */
   | { op: "write"; number: number; edits: Edit[] }
   | { op: "hold" | "release" | "create" | "share" | "unshare"; targets: Target[] }
   /** The key is the text to accept, or names a meeting. */
@@ -89,7 +89,7 @@ export type FromWorker =
 /** The code with which a node says that the browser has deleted its database. */
 export const cleared = "Cleared";
 
-/** Begins the names of what only the node has, such as its refusals. */
+/** The prefix of names that stand for the node's own state, such as its refusals. */
 export const ownPrefix = "offline:";
 
 /** Returns a text that identifies a target, as a key for maps. */
@@ -98,7 +98,7 @@ export function idOf({ name, key, page, local, query }: Target): string {
   return JSON.stringify(local ? [name, key ?? null, page ?? null] : [name, key ?? ""]);
 }
 
-/** Says whether a host of an earlier release has ignored the option `local` or the query, and has answered with the plain value. */
+/** Reports whether a host of an earlier release has ignored the option `local` or the query, and has answered with the plain value. */
 export function isIgnored({ local, query }: Target, answer: Json): boolean {
   return local ? computedOf(answer) === undefined : query !== undefined && Array.isArray(answer);
 }

@@ -32,7 +32,7 @@ interface Exports {
 }
 
 const version = 1;
-const misfit = "The WebAssembly does not fit this client. Build it by wasmc -worker, of the same release";
+const versionMismatch = "The WebAssembly does not fit this client. Build it by wasmc -worker, of the same release";
 
 declare const Go: new () => { importObject: WebAssembly.Imports; run(instance: WebAssembly.Instance): Promise<void> };
 
@@ -63,11 +63,11 @@ export async function run(program: Blob, exited: () => void): Promise<(settings:
   const { instance } = await WebAssembly.instantiate(await program.arrayBuffer(), go.importObject);
   go.run(instance).then(exited, exited);
   const exports = (globalThis as { martinelliNode?: Exports }).martinelliNode;
-  if (exports?.version !== version) throw new Error(misfit);
+  if (exports?.version !== version) throw new Error(versionMismatch);
   let lastId = 0;
   const node: EdgeNode = (request, signal, changed) => {
     if (request.local && !exports.local)
-      return Promise.reject(new MartinelliError({ code: "Unsupported", message: misfit, fate: "not-run" }));
+      return Promise.reject(new MartinelliError({ code: "Unsupported", message: versionMismatch, fate: "not-run" }));
     const id = ++lastId;
     const answer = answerOf((done) => exports.begin(id, JSON.stringify(request), done, changed));
     return answer.finally(onAbort(signal, () => exports.cancel(id)));

@@ -70,7 +70,7 @@ export class Requests {
   }
 }
 
-/** Begins some work, and returns a function that stops it. That function says whether unfinished work may have taken effect. */
+/** Begins some work, and returns a function that stops it. That function reports whether unfinished work may have taken effect. */
 export type Work = (resolve: (result: Json) => void, reject: (error: unknown) => void) => () => Fate;
 
 /** Waits for work, within the signal and the timeout of a call. `wait` is the sleep that measures the timeout. */

@@ -55,17 +55,17 @@ function leftError(): MartinelliError {
   return new MartinelliError({ code: "Unknown", message, fate: "unknown" });
 }
 
-/** The node has pages only of what it computes itself. */
+/** Reports whether only a silo can serve a target. The node serves pages only of queries that it computes itself. */
 function needsSilo({ kind, local }: Target): boolean {
   return kind === "query" && !local;
 }
 
-/** To hold a query is to hold its source. */
+/** Returns the targets to hold. Holding a query means holding its source. */
 function targetsOf(refs: Source[]): Target[] {
   return refs.map(({ target }) => sourceOf(target));
 }
 
-/** The offline store as one tab sees it. It does no I/O but through its line and the thin store. */
+/** The offline store as one tab sees it. All its I/O goes through its Line and the thin store. */
 export class Tab implements OfflineStore {
   readonly #thin: Store;
   /** Open texts and lists use it too. */
@@ -76,14 +76,17 @@ export class Tab implements OfflineStore {
   readonly #listeners = new Set<(status: OfflineStatus) => void>();
   /** Only the first write is sent at a time. So one number in the database tells the next host which writes were made. */
   readonly #writes = new Writes();
-  /** What this tab has asked the node to hold or share. A node with a new database is asked again, when it has reached a silo. */
+  /**
+   * The targets that this tab has asked the node to hold or share. They are sent again to a node with a new database, once it has reached a
+   * silo.
+   */
   readonly #kept = { hold: new Map<string, Target>(), share: new Map<string, Target>() };
   readonly #clearing = new Clearing();
   /** The database is new, or the node had failed, and `#kept` has not been sent again yet. */
   #lacksKept = false;
   #lastWrite = 0;
   #isCatchingUp = false;
-  /** How many writes are under way in the thin store for lack of a node. If a node comes up after all, its writes wait for them. */
+  /** How many writes are in progress in the thin store for lack of a node. If a node comes up after all, its writes wait for them. */
   #thinWrites = 0;
   /** The status of the last host. */
   #node: NodeStatus | undefined;
@@ -223,7 +226,7 @@ export class Tab implements OfflineStore {
   }
 
   async #flush(options?: CallOptions): Promise<void> {
-    if (this.#writes.first) await this.#write([], this.#limits(options)); // It ends after all that are queued.
+    if (this.#writes.first) await this.#write([], this.#limits(options)); // An empty write ends after all queued writes.
     await this.#ask({ op: "flush" }, options);
   }
 
@@ -248,7 +251,7 @@ export class Tab implements OfflineStore {
   }
 
   async startOver(): Promise<void> {
-    // First, because uploads go out as soon as the node is online.
+    // Handle the files first, because uploads are sent as soon as the node is online.
     if (["WentBack", "OtherCluster"].includes(this.status.error?.code ?? "")) await this.files?.startOver();
     await this.#command({ op: "startOver" });
   }
@@ -257,7 +260,7 @@ export class Tab implements OfflineStore {
     this.#close();
   }
 
-  /** Watchers get the error, if there is one. */
+  /** Closes the store. Watchers receive the error, if there is one. */
   #close(error?: MartinelliError): void {
     this.#life.abort();
     this.files?.close();
@@ -278,7 +281,8 @@ export class Tab implements OfflineStore {
 
   /** Asks the node without a time limit: it may have to wait for downloads of any size, or for people. */
   async request(ask: Ask): Promise<Json> {
-    // A hold that fails because the node has not loaded is made when it has. So it is noted first, and its release likewise.
+    // A hold that fails because the node has not loaded is repeated once the node has loaded. So holds and releases are recorded before
+    // they are sent.
     const isNotedFirst = ask.op === "hold" || ask.op === "release";
     if (isNotedFirst) this.#keep(ask);
     const answer = await this.#ask(ask, { timeout: Infinity });
@@ -336,7 +340,7 @@ export class Tab implements OfflineStore {
     });
     this.#topics.set(id, topic);
     const stop = topic.add(watcher);
-    // A local view waits for the node: the silos' rows lack the changes that wait, and have what the device does not hold.
+    // A local view waits for the node: the silos' rows lack the pending changes, and include data that the device does not hold.
     if (this.#failure || (!this.#node && !source.target.local)) topic.watchThin();
     return stop;
   }
@@ -354,7 +358,7 @@ export class Tab implements OfflineStore {
       this.#writes.add(write);
       this.#queueChanged(write);
       return () => {
-        // At a timeout or a cancellation, only a write that no host has got can be taken back.
+        // At a timeout or a cancellation, only a write that no host has got can be rolled back.
         if (write.state !== "queued") return "unknown";
         this.#remove(write);
         return "not-run";
@@ -364,7 +368,7 @@ export class Tab implements OfflineStore {
     await bounded(this.#limits(options), queue, options.timeout === undefined && edits.length > 0 ? this.#clearing.sleep : sleep);
   }
 
-  /** Makes the edit for a change, and decides whether the node must catch up with the silos before it gets the edit. */
+  /** Creates the edit for a change, and decides whether the node must catch up with the silos before it gets the edit. */
   #editOf(source: Source, change: Change): Edit {
     const id = idOf(source.target);
     // The user may have acted on a silo's value. An increment does not depend on that value.
@@ -394,7 +398,7 @@ export class Tab implements OfflineStore {
       this.#isCatchingUp = false;
       this.#sendWrite();
     };
-    // The node has overtaken, or the watch has failed for good. The writes are sent in either case.
+    // The node has overtaken, or the watch has failed permanently. The writes are sent in either case.
     const proceed = () => {
       stop();
       finish();
@@ -514,7 +518,7 @@ export class Tab implements OfflineStore {
     this.#tellStatus();
   }
 
-  /** A host deletes the receipt of a tab that has left. So the write that was under way would be made twice if it were repeated. */
+  /** A host deletes the receipt of a tab that has left. So the write that was in progress would be made twice if it were repeated. */
   #returned(): void {
     this.#down();
     this.requests.abandonWrites(leftError());

@@ -42,7 +42,7 @@ export interface TabAccess {
   unsaved(): ReadonlyMap<Layer, unknown>;
   /** A host has ended during a write. Until the next has answered, nobody knows whether values contain it. */
   inDoubt(): boolean;
-  /** No node is to be expected. */
+  /** Reports whether the node is unavailable and is not expected to start. */
   isAlone(): boolean;
   ended(): void;
 }
@@ -124,7 +124,9 @@ export class Topic {
     this.#pacer.request(this.#stored.length);
   }
 
-  /** Says whether the node's copy is known to have all that a write undoes: the elements that it removes, or the flag's opposite value. */
+  /**
+   * Reports whether the node's copy is known to have all that a write undoes: the elements that it removes, or the flag's opposite value.
+   */
   holds({ change, patch }: Layer): boolean {
     if (this.isAhead) return false;
     const isFlag = change.set !== undefined && !this.#source.identify;
@@ -140,7 +142,7 @@ export class Topic {
     const whole = this.#value.under([...this.#stored, ...this.#tab.unsaved().keys()]);
     if (whole === undefined || same(whole, this.#shown)) return;
     this.#shown = whole;
-    // A watcher may write. Those after it then get the newest value.
+    // A watcher may write. Later watchers then get the newest value.
     for (const watcher of this.#watchers) watcher.onValue(this.#answer(this.#shown));
   }
 
@@ -150,8 +152,8 @@ export class Topic {
   }
 
   /**
-   * Ends a topic without watchers. One that is ahead first changes over, or a later read might go back.
-   * A query ends at once: each keystroke of a search makes one, and each takes memory at a silo.
+   * Ends the topic if it has no watchers. A topic that shows the thin store's value first switches to the node, or a later read might
+   * return an older value. A query ends immediately: each keystroke of a search creates a query, and each query takes memory at a silo.
    */
   tidy(): void {
     if (this.#watchers.size === 0 && (!this.changesOver || this.#source.target.query)) this.end();
@@ -263,7 +265,7 @@ export class Topic {
     this.#stopNode = undefined;
   }
 
-  /** A codec throws for an element that does not fit this build. */
+  /** Runs `act`, and ends the topic if it throws. A codec throws for an element that does not fit this build. */
   #guarded(act: () => void): void {
     try {
       act();

@@ -26,7 +26,7 @@ export interface OfflineStatus {
    * Otherwise it is "Lost" once changes have gone with a deleted database, until the client closes. `data.changes` counts them.
    */
   readonly storageError?: MartinelliError | undefined;
-  /** Why a change or a saved file is not handed in, a variable is not shared, or what a friend has sent does not show. */
+  /** Why a change or a saved file has not been pushed, a variable is not shared, or data from a friend is not shown. */
   readonly waits?: string | undefined;
   /** How many writes of this tab are not in the database yet. They may be lost if the tab closes. */
   readonly unsaved: number;
@@ -38,12 +38,12 @@ export interface OfflineStatus {
 
 export const loading: OfflineStatus = { state: "loading", unsaved: 0, pending: 0, refused: 0 };
 
-/** Something about one variable. */
+/** Identifies the variable that a pending change or a refusal concerns. */
 export interface AboutVariable {
   readonly name: string;
   /** The text of the variable's key, or "" for a single variable. */
   readonly key: string;
-  /** Says whether this is about that variable. */
+  /** Reports whether this is about that variable. */
   concerns(ref: Source): boolean;
 }
 
@@ -54,7 +54,7 @@ export interface PendingChanges extends AboutVariable {
   readonly waits: string;
 }
 
-/** A change that the silos have not applied, and that the node has taken back. */
+/** A change that the silos have not applied, and that the node has rolled back. */
 export interface Refusal extends AboutVariable {
   readonly id: string;
   /** With the fate "unknown", the silos may have applied the change after all. */
@@ -80,13 +80,13 @@ export interface Group {
 /** The type of `client.offline`. All tabs of the user share what it does. */
 export interface OfflineStore extends Store {
   readonly status: OfflineStatus;
-  /** Reports each change of `status`, until the result is called. */
+  /** Reports each change of `status`, until the returned function is called. */
   onStatus(listener: (status: OfflineStatus) => void): () => void;
   /** Keeps variables and views in the database and up to date, until `release`. It fails with "NotHeld" offline if a copy is missing. */
   hold(...refs: Source[]): Promise<void>;
   /** Holds variables with new keys. They begin empty, so they can be read at once, also offline. */
   create(...refs: Source[]): Promise<void>;
-  /** Deletes copies. Their pending changes are still handed in. What a tab watches is fetched again. */
+  /** Deletes copies. Their pending changes are still pushed. What a tab watches is fetched again. */
   release(...refs: Source[]): Promise<void>;
   /** Makes changes that are stored, authorized and applied all or none. The function must not be async. */
   group(make: (group: Group) => undefined, options?: CallOptions): Promise<void>;
@@ -99,7 +99,7 @@ export interface OfflineStore extends Store {
   redo(...refusals: Refusal[]): Promise<void>;
   /** Takes changes out of {@link Refusals}. */
   dismiss(...refusals: Refusal[]): Promise<void>;
-  /** After the error "WentBack", gives the silos the changes of this database that they lack. */
+  /** After the error "WentBack", resubmits the changes in this database that the silos lack. */
   handBack(): Promise<void>;
   /** After "WentBack" or "OtherCluster", takes the silos' state as it is. Pending changes and saved files become refusals. */
   startOver(): Promise<void>;

@@ -37,7 +37,7 @@ export class Value {
     this.#value = new OptimisticValue(source);
   }
 
-  /** Says whether the value is this one, in any order. */
+  /** Reports whether the value is this one, in any order. */
   is(whole: Json): boolean {
     if (this.#isPage) return [...(this.#elements?.values() ?? [])].some((page) => rowsOf(page) === rowsOf(whole));
     const other = this.#split(whole);
@@ -52,7 +52,7 @@ export class Value {
     const before = this.#elements;
     const now = (this.#elements = this.#split(whole));
     const added = before && lacking(now, before);
-    // `added` is undefined for the first value. A value that is no collection is passed on whole, and only if it
+    // `added` is undefined for the first value. A value that is not a collection is passed on whole, and only if it
     // differs.
     if (added && this.#isCollection) this.#value.receive({ added, removed: lacking(before, now) });
     else if (added?.length !== 0) this.#value.receive({ value: whole });

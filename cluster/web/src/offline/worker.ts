@@ -26,8 +26,8 @@ interface Candidate {
   opened: number;
 }
 
-/** How often a new host tries to open a store that the last host has not closed yet. Each try takes a second. */
-const openTries = 30;
+/** How often a new host tries to open a store that the last host has not closed yet. Each attempt takes a second. */
+const maxOpenAttempts = 30;
 
 /** The node's requests for a token that the tab has not answered yet. */
 const tokens = new Map<number, Parameters<TokenSource>[0]>();
@@ -60,7 +60,7 @@ async function newestCandidate(store: string): Promise<Candidate> {
   const { held = [] } = await navigator.locks.query();
   return (
     held
-      // Those who wait for a candidate's end take its lock in shared mode, and are no candidates.
+      // Workers that wait for a candidate to end take its lock in shared mode. They are not candidates.
       .flatMap(({ name, mode }) => (mode === "exclusive" && name?.startsWith(prefix) ? [name] : []))
       .sort()
       .map((lock) => ({ ...(JSON.parse(lock.slice(prefix.length)) as Omit<Candidate, "lock">), lock }))
@@ -94,12 +94,12 @@ async function serve({ store, build }: Settings, channel: BroadcastChannel, node
 }
 
 /** Opens the node. It tries again while the last host still has the database open. */
-async function whenFree(open: () => Promise<EdgeNode>): Promise<EdgeNode> {
-  for (let tries = 1; ; tries++) {
+async function openWhenFree(open: () => Promise<EdgeNode>): Promise<EdgeNode> {
+  for (let attempts = 1; ; attempts++) {
     try {
       return await open();
     } catch (error) {
-      if (problemOf(error).name !== "InUse" || tries === openTries) throw error;
+      if (problemOf(error).name !== "InUse" || attempts === maxOpenAttempts) throw error;
     }
   }
 }
@@ -124,7 +124,7 @@ async function competeForHost(settings: Settings): Promise<never> {
       if ((await newestCandidate(store)).build !== build) return;
       stage = "open";
       const open = await (running ??= run(program, () => fail("The node has crashed. The console says why")));
-      const node = await whenFree(() => open(settings, askToken)).catch(async (error: unknown) => {
+      const node = await openWhenFree(() => open(settings, askToken)).catch(async (error: unknown) => {
         if (await lostStorage()) stage = "storage";
         throw error;
       });

@@ -27,7 +27,7 @@ export interface Write {
 }
 
 /**
- * Says whether a change affects only what the copy already has, and so would miss something in an older copy. That is so for removals,
+ * Reports whether a change affects only what the copy already has, and so would miss something in an older copy. That is so for removals,
  * updates of fields, and flags.
  */
 export function undoes(change: Change): boolean {
@@ -71,7 +71,7 @@ export class Writes {
     }
   }
 
-  /** Says whether the write was there. */
+  /** Reports whether the write was there. */
   remove(write: Write): boolean {
     if (!this.#all.delete(write)) return false;
     if (write.edits.length > 0) this.unsaved--;

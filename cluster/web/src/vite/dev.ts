@@ -5,7 +5,7 @@
 import { readFileSync, watch } from "node:fs";
 import path from "node:path";
 
-/** As codegen/martinelli writes it. */
+/** The contents of the status file that codegen/martinelli writes. */
 export interface Status {
   /** Counts the builds whose server has started. */
   build: number;
@@ -47,7 +47,7 @@ export class Follower {
     this.#viewers = viewers;
   }
 
-  /** Follows the file until the result is called. */
+  /** Follows the file until the returned function is called. */
   follow(file: string): () => void {
     const read = () => void this.update(JSON.parse(readFileSync(file, "utf8")) as Status);
     const watcher = watch(path.dirname(file), (_, name) => name === path.basename(file) && read());

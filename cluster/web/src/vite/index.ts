@@ -40,7 +40,7 @@ export type ModuleOptions = Pick<PluginOptions, "serviceWorker" | "friends"> & {
 
 /**
  * The module that has the addresses of the node's files. It is virtual, because the development server lets browsers cache the files
- * of this package for good.
+ * of this package permanently.
  */
 const nodeModule = "virtual:martinelli-node";
 
@@ -97,14 +97,14 @@ async function publicFiles({ publicDir, build }: ResolvedConfig): Promise<string
   const files = [];
   for (const name of names.map(normalizePath)) {
     const info = await stat(path.join(publicDir, name));
-    // Hosts keep such files as .htaccess, _redirects and CNAME to themselves.
+    // Web hosts do not serve files such as .htaccess, _redirects and CNAME.
     const isServed = !/(^|\/)[._]/.test(name) && path.extname(name) !== "";
     if (info.isFile() && isServed && info.size <= largestPublicFile) files.push(name);
   }
   return files;
 }
 
-/** Tells the service worker the files of the build. Its text then changes with any of them, so browsers install it anew. */
+/** Tells the service worker the files of the build. Its text then changes with any of them, so browsers install it again. */
 async function listFiles(out: string, names: string[]): Promise<void> {
   const kept = names.filter((name) => name !== serviceWorkerFile && !/^\.|\.(br|gz|map)$/.test(name)).sort();
   const hash = createHash("sha256");
@@ -114,7 +114,7 @@ async function listFiles(out: string, names: string[]): Promise<void> {
   await writeFile(file, `const martinelliBuild = ${JSON.stringify(build)};\n${await readFile(file, "utf8")}`);
 }
 
-/** Stops the follower of the server before a restart of Vite, which closes that server only after it has made the next. */
+/** Stops the Follower of the previous dev server. When Vite restarts, it closes that server only after it has created the next one. */
 let stopFollowing: (() => void) | undefined;
 
 /** Follows the builds of `martinelli dev`, which describes them in a file. Vite's overlay shows their problems, as text. */
@@ -125,7 +125,7 @@ function followDev(file: string, options: PluginOptions | ModuleOptions, server:
       server.ws.send({ type: "full-reload" });
     },
     show(message) {
-      // Without a page, Vite would keep the error for the next one, even if it is mended by then.
+      // Without a page, Vite would keep the error for the next one, even if it is fixed by then.
       if (server.ws.clients.size > 0) server.ws.send({ type: "error", err: { message, stack: "" } });
     },
     log: (line) => console.log(`martinelli: ${line}`),

@@ -17,8 +17,8 @@ declare const self: {
   addEventListener(type: "fetch", listener: (event: { request: Request; respondWith(response: Promise<Response>): void }) => void): void;
 };
 
-/** After so many milliseconds without an answer, a page comes from the cache. */
-const patience = 3000;
+/** After this many milliseconds without an answer, a page comes from the cache. */
+const requestTimeout = 3000;
 
 const { scope } = self.registration;
 const prefix = `martinelli ${scope} `;
@@ -33,10 +33,10 @@ function addressOf(url: string): string {
 async function install(): Promise<void> {
   const download = async (file: string) => {
     const response = await fetch(file, { cache: "no-cache" });
-    // Many servers answer for a file that they lack with the first page, as in the middle of a deployment.
+    // Many servers answer a request for a missing file with the index page, for example in the middle of a deployment.
     const isStandIn = /\.(js|css|wasm)$/.test(file) && response.headers.get("Content-Type")?.startsWith("text/html");
     if (!response.ok || isStandIn) throw new Error(`The server lacks ${file}. Deploy all files of the build`);
-    // A copy, because a navigation refuses a response that was redirected.
+    // Cache a copy, because a navigation refuses a response that was redirected.
     return { file, copy: new Response(await response.blob(), { headers: response.headers }) };
   };
   // A failed install must leave no cache, or the next build would keep that in place of the one in use.
@@ -66,7 +66,7 @@ function kept(address: string, name = cacheName): Promise<Response | undefined> 
 /** Asks the network first, so that a reload gets the newest build. Routes of the application get the first page. */
 async function page(request: Request, address: string): Promise<Response> {
   const fresh = fetch(request).catch(() => Response.error());
-  const late = new Promise<undefined>((resolve) => setTimeout(resolve, patience));
+  const late = new Promise<undefined>((resolve) => setTimeout(resolve, requestTimeout));
   // Another address may be a download or a login that takes its time.
   const response = await (files.has(address) ? Promise.race([fresh, late]) : fresh);
   const isAnswer = response && response.type !== "error" && ![502, 503, 504].includes(response.status);

@@ -9,11 +9,11 @@ import type { Peer, Presence } from "../presence.js";
 /** The value of a room that carries awareness. In Go it is `struct { Client int64; State string }`. */
 export interface AwarenessValue {
   client: bigint;
-  /** JSON. */
+  /** The awareness state, as JSON. */
   state: string;
 }
 
-/** Returns nothing for what is no JSON object, because editors expect one. */
+/** Parses a peer's state. It returns null for anything but a JSON object, because editors expect an object. */
 function stateOf({ value }: Peer<AwarenessValue>): object | null {
   try {
     const state: unknown = JSON.parse(value.state);
@@ -26,11 +26,11 @@ function stateOf({ value }: Peer<AwarenessValue>): object | null {
 /** Substitute ids are above this, and the client ids of Yjs below. */
 const firstSubstitute = 2 ** 32;
 /** How many ids stay reserved for one principal. A room holds no more values than that. */
-const mostIds = 256;
+const maxIds = 256;
 
 /** Keeps an awareness equal to a room. The room orders and expires states, so the clocks of the awareness protocol are not used. */
 export class Bridge {
-  /** By the client ids of Yjs. */
+  /** The peers, by their Yjs client ids. */
   peers = new Map<number, Peer<AwarenessValue>>();
   readonly #awareness: Awareness;
   /** The principal that each client id belongs to. */
@@ -56,7 +56,7 @@ export class Bridge {
       if (this.#owners.has(client) || client >= firstSubstitute) continue;
       if (others.some((peer) => peer.value.client === value.client && peer.principal !== principal)) continue;
       this.#owners.set(client, principal);
-      for (const [old] of [...this.#owners].filter(([, owner]) => owner === principal).slice(0, -mostIds)) this.#owners.delete(old);
+      for (const [old] of [...this.#owners].filter(([, owner]) => owner === principal).slice(0, -maxIds)) this.#owners.delete(old);
     }
   }
 

@@ -26,7 +26,7 @@ export type UpdatesRef = VariableRef<readonly string[], SetWriter<string>>;
 export interface YjsOptions {
   /** The room that carries `awareness`. Without one, it stays in this page. */
   room?: PresenceRef<AwarenessValue> | undefined;
-  /** Receives refusals, and elements that are no updates. The default is the console. */
+  /** Receives refusals, and elements that are not updates. The default is the console. */
   onError?: OnError | undefined;
   /** Bounds the bytes of updates in a write that merges them. The default of 700,000 is two thirds of the silos' MaxMessage. */
   maxBytes?: number | undefined;
@@ -76,7 +76,7 @@ export class YjsProvider {
   readonly #sameUser = new AbortController();
   readonly #stops: (() => void)[] = [];
   readonly #unsaved: Uint8Array[] = [];
-  /** The variable's last value. An element that `#pieces` lacks is no valid update, and is left alone. */
+  /** The variable's last value. An element that `#pieces` lacks is not a valid update, and is left alone. */
   #elements: ReadonlySet<string> | undefined;
   /** The variable may lack a part of the document that is not in `#unsaved` either. Others cannot apply later edits without that part. */
   #inDoubt: boolean;
@@ -100,7 +100,7 @@ export class YjsProvider {
     this.#bridge = room && new Bridge(this.awareness, enter(client, room, { onError }));
     this.#inDoubt = doc.store.clients.size > 0;
     this.loaded = this.#watch(client, updates);
-    this.loaded.catch(() => undefined); // onError has it
+    this.loaded.catch(() => undefined); // onError receives the error.
     this.#noticeLosses(client);
     doc.on("update", this.#edited);
     doc.on("destroy", this.destroy);
@@ -123,7 +123,7 @@ export class YjsProvider {
     if (this.#inDoubt) signal.throwIfAborted();
   }
 
-  /** Leaves the room, and stops following. Edits that wait get one more try: await `flush` first to be sure of them. */
+  /** Leaves the room, and stops following. Edits that wait get one more attempt: await `flush` first to be sure of them. */
   readonly destroy = (): void => {
     if (this.#life.signal.aborted) return;
     this.#life.abort(ended());
@@ -219,7 +219,7 @@ export class YjsProvider {
     void this.#save();
   };
 
-  /** One write is under way at a time, and the next has all edits that were made meanwhile. */
+  /** One write is in progress at a time, and the next has all edits that were made meanwhile. */
   #save(): Promise<void> {
     if (!this.#saving) {
       this.#saving = Promise.resolve().then(() => this.#drain()); // after the transaction
@@ -265,7 +265,7 @@ export class YjsProvider {
     }
   }
 
-  /** Nothing is lost if this fails, and the next edit tries again. */
+  /** Merges small pieces if a merge is due. Nothing is lost if it fails, and the next edit tries again. */
   async #merge(): Promise<void> {
     if (!this.#mayMerge || this.#life.signal.aborted) return;
     try {

@@ -14,29 +14,29 @@ const nameBytes = 12;
 const mergeThreshold = 32;
 
 /** Bounds the updates in one merge. The time of Y.mergeUpdates grows with the square of their number. */
-const mostUpdates = 256;
+const maxUpdates = 256;
 
-/** Returns about what an update takes of a write, before base64. */
+/** Estimates the bytes that an update adds to a write, before base64. */
 const sizeOf = (update: Uint8Array) => update.length + 4 * nameBytes;
 
 export function newPiece(update: Uint8Array): string {
   return [crypto.getRandomValues(new Uint8Array(nameBytes)), update].map((part) => bytes.encode(part) as string).join("");
 }
 
-/** Throws if the element is no piece, so that no half of it is applied. */
+/** Decodes a piece. It throws if the element is not a valid piece, so that no update is partly applied. */
 export function updateOf(piece: string): Uint8Array {
   const update = bytes.decode(piece).slice(nameBytes);
   Y.decodeUpdate(update);
   return update;
 }
 
-/** Returns the first updates, as far as they fit. */
+/** Returns the leading updates that fit into `maxBytes`, and always at least the first one. */
 export function fitting(updates: Uint8Array[], maxBytes: number): Uint8Array[] {
   let sum = 0;
-  return updates.slice(0, mostUpdates).filter((update, i) => (sum += sizeOf(update)) <= maxBytes || i === 0);
+  return updates.slice(0, maxUpdates).filter((update, i) => (sum += sizeOf(update)) <= maxBytes || i === 0);
 }
 
-/** Leaves out the last updates while they are far larger than all before. So a piece is written again only to grow by half. */
+/** Drops trailing updates that are far larger than all earlier ones together. So a piece is rewritten only if it grows by at least half. */
 function worthMerging(ascending: Uint8Array[]): Uint8Array[] {
   let sum = 0;
   let count = 0;
@@ -78,7 +78,10 @@ export class Pieces {
     return { add: [newPiece(isThorough ? this.#purged(merged) : merged)], remove: small.slice(0, some.length).map(([piece]) => piece) };
   }
 
-  /** Leaves out large pieces, and what their writers have made before them: a merge with that could never be purged. */
+  /**
+   * Returns the pieces that may be merged. It excludes large pieces and the earlier updates of their writers, because a merge with those
+   * could never be purged.
+   */
   #mergeable(largest: number): [string, Uint8Array][] {
     const ends = [...this.all.values()].filter((update) => sizeOf(update) > largest).map((update) => this.#rangeOf(update).to);
     const isEarlier = (update: Uint8Array) =>
@@ -100,7 +103,10 @@ export class Pieces {
     return purged.length < update.length ? purged : update;
   }
 
-  /** The application's document would not do: it keeps deleted content for undo, and has edits that were refused. */
+  /**
+   * Builds a document from all pieces. The application's document is unsuitable: it keeps deleted content for undo, and has edits that were
+   * refused.
+   */
   #sum(): Y.Doc {
     const sum = new Y.Doc({ gc: this.#doc.gc, gcFilter: this.#doc.gcFilter });
     sum.transact(() => this.all.forEach((update) => Y.applyUpdate(sum, update)));
