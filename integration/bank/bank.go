@@ -1,5 +1,5 @@
-// Package bank is what tests and experiments of the whole system run on: accounts whose sum must stay,
-// and variables that blocks change along with them.
+// Package bank is the application on which tests and experiments of the whole system run. It has accounts whose sum must stay
+// constant, and variables that transactions change along with them.
 package bank
 
 import (
@@ -61,7 +61,7 @@ type Account interface {
 	Deposit(ctx context.Context, amount int64) (int64, error)
 	// Transfer moves an amount to another account, with a note in the journal.
 	Transfer(ctx context.Context, to AccountID, amount int64, note string) (int64, error)
-	// Balance reads the balance in a block of its own.
+	// Balance reads the balance in a transaction of its own.
 	//grain:readonly
 	Balance(ctx context.Context) (int64, error)
 	// Outside uses the state in the ways that must be refused, and returns the texts.

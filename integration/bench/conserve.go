@@ -107,8 +107,8 @@ func (s *store) books(ctx context.Context) (*books, error) {
 	})
 }
 
-// ordersOf waits until a wallet has n orders, since they reach the replicas of the variable after the
-// block has committed. When that takes too long it returns those that are there.
+// ordersOf waits until a wallet has n orders, since they reach the replicas of the variable after the transaction has committed.
+// When that takes too long it returns the orders that have arrived.
 func (s *store) ordersOf(ctx context.Context, id shop.WalletID, n int64) ([]shop.Order, error) {
 	limit := time.NewTimer(ordersWithin)
 	defer limit.Stop()

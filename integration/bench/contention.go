@@ -20,8 +20,8 @@ const (
 	lists     = 4
 )
 
-// contention has blocks read two of four lists and append to one, on one silo in memory, and looks for times in which
-// none of them commits.
+// contention runs transactions that read two of four lists and append to one, on one silo in memory, and looks for periods in
+// which none of them commits.
 func (b *bench) contention(ctx context.Context) (err error) {
 	s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: rig.Quiet})
 	if err != nil {

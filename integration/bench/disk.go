@@ -26,8 +26,8 @@ import (
 
 // bench disk measures how memory, restarts, backups and purchases change when silos store far more states than fit in memory.
 //
-// Three silo processes have the default cache, and GOMEMLIMIT at three quarters of diskCap. Blocks give them wallets
-// of 200 bytes that do not compress, without activating grains. A client starts a saga for every tenth, which sleeps for a month.
+// Three silo processes have the default cache, and GOMEMLIMIT at three quarters of diskCap. Transactions give them wallets of 200
+// bytes that do not compress, without activating grains. A client starts a saga for every tenth, which sleeps for a month.
 //
 // At 10⁵, 10⁶ and 10⁷ wallets each silo is stopped and started in
 // turn, and the median start counts. Then a backup is taken and exported, and a fourth silo joins and is removed.
@@ -135,23 +135,23 @@ func (g *grown) notePeak(silos ...*child.Process) {
 	}
 }
 
-// write creates the wallets from to to-1, in blocks of 500, and returns the version that each block has written. If deleted
-// has those versions, write deletes the wallets instead. It puts reads and writes straight into the block, so no grain is
-// activated.
+// write creates the wallets from to to-1, in transactions of 500, and returns the version that each transaction has written. If
+// deleted has those versions, write deletes the wallets instead. It puts reads and writes directly into the transaction, so no
+// grain is activated.
 func (g *grown) write(ctx context.Context, from, to int, deleted []commit.Attempt) ([]commit.Attempt, error) {
-	const inBlock, paddingField = 500, 15
-	versions := make([]commit.Attempt, (to-from+inBlock-1)/inBlock)
-	blocks, ctx := errgroup.WithContext(ctx)
-	blocks.SetLimit(4)
+	const perTxn, paddingField = 500, 15
+	versions := make([]commit.Attempt, (to-from+perTxn-1)/perTxn)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(4)
 
 	for i := range versions {
-		first := from + i*inBlock
-		blocks.Go(func() error {
+		first := from + i*perTxn
+		group.Go(func() error {
 			var seed [32]byte
 			copy(seed[:], strconv.Itoa(first))
 			random := rand.NewChaCha8(seed)
 			r := commit.Record{Revision: 1}
-			for n := first; n < min(first+inBlock, to); n++ {
+			for n := first; n < min(first+perTxn, to); n++ {
 				key := commit.StateKey{Grain: wire.NewID("shop.Wallet", strconv.Itoa(n)), State: 1}
 				if deleted != nil {
 					r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key, Version: deleted[i]}), append(r.Writes, commit.Write{Key: key, Delete: true})
@@ -175,7 +175,7 @@ func (g *grown) write(ctx context.Context, from, to int, deleted []commit.Attemp
 		})
 	}
 
-	return versions, blocks.Wait()
+	return versions, group.Wait()
 }
 
 func seconds(f func() error) (float64, error) {

@@ -80,7 +80,7 @@ func (b *bench) peers(ctx context.Context, s *store, p txnPlan) (err error) {
 		section := &report.Section{
 			Title: fmt.Sprintf("purchases beside other systems; items: %d", among), Columns: tradeColumns("", "purchases/s"),
 			Notes: []string{
-				fmt.Sprintf("Silos: %d clients. %s", manyClients, blockNote),
+				fmt.Sprintf("Silos: %d clients. %s", manyClients, txnNote),
 				fmt.Sprintf("PostgreSQL: %d clients. Read committed. One server has synced.", peerClients),
 				fmt.Sprintf("etcd: %d clients in the process of its three members. Serializable. A majority has synced.", peerClients),
 			},

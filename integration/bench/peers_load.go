@@ -46,7 +46,7 @@ func (b *bench) atEqualLoads(ctx context.Context, s *store, p txnPlan, clients .
 	section := &report.Section{
 		Title: fmt.Sprintf("purchases of %d items at equal load", items), Columns: tradeColumns("", "purchases/s"),
 		Notes: []string{
-			"Silos: " + blockNote,
+			"Silos: " + txnNote,
 			fmt.Sprintf("PostgreSQL: one function. Read committed. One server has synced. The clients share %d connections.", peerClients),
 		},
 	}

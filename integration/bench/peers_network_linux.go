@@ -48,7 +48,7 @@ func (b *bench) realNetwork(ctx context.Context, p txnPlan) (err error) {
 		Title:   fmt.Sprintf("purchases of %d items, with %v each way between servers and %[2]v more for each sync", items, injected),
 		Columns: tradeColumns("", "purchases/s"),
 		Notes: []string{
-			"Silos: " + blockNote, "PostgreSQL: one function. Read committed. The server and its standby have synced.",
+			"Silos: " + txnNote, "PostgreSQL: one function. Read committed. The server and its standby have synced.",
 			"The clients of both have no delay.",
 		},
 	}

@@ -195,8 +195,8 @@ func (p *placement) transferring(s *store, name string, skew float64, choice str
 	}}
 }
 
-// transfers compares skewed transfers, which often collide, with uniform ones. The loads called "no lane" have serial
-// execution of colliding blocks turned off.
+// transfers compares skewed transfers, which often collide, with uniform ones. The loads called "no lane" have serial execution
+// of colliding transactions turned off.
 func (p *placement) transfers(ctx context.Context) error {
 	const skew = 1.5
 	stores := []*store{p.placed, p.alone, p.spread, p.released}

@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
-// This file has store, the cluster on which this package measures atomic blocks, and the part purchase. That part lets 1 and
-// then 64 clients buy on three silo processes. Its figures count only if money, stock and orders add up after each round:
-// see conserve.go.
+// This file has store, the cluster on which this package measures transactions, and the part purchase. That part lets 1 and then
+// 64 clients buy on three silo processes. Its figures count only if money, stock and orders add up after each round: see
+// conserve.go.
 
 const (
 	silos   = 3
@@ -135,7 +135,7 @@ func split(n int, f func(i int) error) error {
 	return rig.Each(context.Background(), n, 64, func(_ context.Context, i int) error { return f(i) })
 }
 
-// purchases measures what an atomic block over two grains and a variable costs.
+// purchases measures what a transaction over two grains and a variable costs.
 func (b *bench) purchases(ctx context.Context) (err error) {
 	b.Say("purchase: three silos start")
 	open, err := openStore(ctx, b.Results)

@@ -18,11 +18,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// bench sagas compares the latency of a saga with that of one block, and the rate of sagas with that of DBOS, a library for
+// bench sagas compares the latency of a saga with that of one transaction, and the rate of sagas with that of DBOS, a library for
 // durable workflows on PostgreSQL.
 //
-// A client starts a saga of three steps, and waits for its result. A lone block is a purchase at one client. The bars hold for
-// both sagas of package errands. Each side of a comparison of rates counts with its better number of clients.
+// A client starts a saga of three steps, and waits for its result. A lone transaction is a purchase at one client. The bars hold
+// for both sagas of package errands. Each side of a comparison of rates counts with its better number of clients.
 const (
 	roleErrands = "errands" // a silo that hosts that package too
 	sagaSteps   = 3
@@ -116,7 +116,7 @@ func (b *sagaBench) run(ctx context.Context, saga txn.SagaOf[errands.Errand], r 
 	}
 
 	if err != nil || e.Made != sagaSteps {
-		return fmt.Errorf("a run has made %d steps: %v", e.Made, err) // not wrapped: store.load would take it for a block's error
+		return fmt.Errorf("a run has made %d steps: %v", e.Made, err) // not wrapped: store.load would take it for a transaction's error
 	}
 
 	return nil
@@ -136,10 +136,10 @@ func (b *sagaBench) checkAccounts(ctx context.Context) error {
 	return err
 }
 
-// inBlocks lets loads take turns with a lone block. It adds a bar for each load: its median latency may be most times the
-// block's.
-func (b *sagaBench) inBlocks(ctx context.Context, title string, most float64, loads []load) error {
-	section := &report.Section{Title: title, Columns: tradeColumns("", "a second"), Notes: []string{blockNote}}
+// compareWithTxn lets loads take turns with a lone transaction. It adds a bar for each load: its median latency may be at most
+// maxRatio times the transaction's.
+func (b *sagaBench) compareWithTxn(ctx context.Context, title string, maxRatio float64, loads []load) error {
+	section := &report.Section{Title: title, Columns: tradeColumns("", "a second"), Notes: []string{txnNote}}
 	all, err := b.inTurns(ctx, section, b.size.rounds, append([]load{b.store.buying("a lone block", 1, items, b.size.turn/4)}, loads...))
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (b *sagaBench) inBlocks(ctx context.Context, title string, most float64, lo
 
 	b.Sections = append(b.Sections, section)
 	for i, l := range loads {
-		b.AtMost(l.name+": p50 ÷ a lone block's", ratio(all[i+1].samples(), all[0].samples(), p50), most)
+		b.AtMost(l.name+": p50 ÷ a lone block's", ratio(all[i+1].samples(), all[0].samples(), p50), maxRatio)
 	}
 
 	return nil
@@ -158,7 +158,7 @@ func (b *sagaBench) lone(ctx context.Context) error {
 	for _, way := range sagaWays {
 		loads = append(loads, b.running(way, 1, b.size.turn/4))
 	}
-	return b.inBlocks(ctx, "a lone saga of three steps", 8, loads)
+	return b.compareWithTxn(ctx, "a lone saga of three steps", 8, loads)
 }
 
 func (b *sagaBench) rate(ctx context.Context) (err error) {
@@ -170,7 +170,7 @@ func (b *sagaBench) rate(ctx context.Context) (err error) {
 
 	section := &report.Section{
 		Title: "sagas of three steps beside DBOS", Columns: tradeColumns("", "sagas/s"),
-		Notes: []string{"Silos: " + blockNote, "DBOS: its clients are in its process, and share 32 connections. Read committed. One server has synced."},
+		Notes: []string{"Silos: " + txnNote, "DBOS: its clients are in its process, and share 32 connections. Read committed. One server has synced."},
 	}
 
 	b.Sections = append(b.Sections, section)

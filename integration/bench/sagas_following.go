@@ -12,12 +12,12 @@ import (
 // The part following of bench sagas measures how soon another grain sees the effect of a commit: by a query, a durable call
 // or a variable. One grain (a Flag) commits, and the client polls another (a Lookout).
 //
-// The time runs from the answer to the block until the Lookout has told the client that it sees the effect. So it includes a
-// call. Pairs of grains lie all over the silos, and the pair with the worst median counts.
+// The time runs from the answer to the transaction until the Lookout has told the client that it sees the effect. So it includes
+// a call. Pairs of grains lie all over the silos, and the pair with the worst median counts.
 const (
 	followingPairs = 18
 	followingTimes = 15
-	followingPause = 2 * time.Millisecond // before each block, so that it is alone
+	followingPause = 2 * time.Millisecond // before each transaction, so that it is alone
 )
 
 func (b *sagaBench) following(ctx context.Context) error {
@@ -25,7 +25,7 @@ func (b *sagaBench) following(ctx context.Context) error {
 	for _, way := range []errands.Way{errands.ByQuery, errands.ByCall, errands.ByVariable} {
 		loads = append(loads, load{string(way) + " after a commit", func(ctx context.Context) (trade, error) { return b.worstPair(ctx, way) }})
 	}
-	return b.inBlocks(ctx, "what follows a commit, at the worst pair of grains", 3, loads)
+	return b.compareWithTxn(ctx, "what follows a commit, at the worst pair of grains", 3, loads)
 }
 
 func (b *sagaBench) worstPair(ctx context.Context, way errands.Way) (trade, error) {

@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
-// This file has the part SmallBank of bench txn, which measures how contention lowers the rate of atomic blocks. Each block
+// This file has the part SmallBank of bench txn, which measures how contention lowers the rate of transactions. Each transaction
 // moves money from one account to three others. Accounts are drawn from a Zipf distribution, so a higher skew makes more
-// blocks collide. Each skew runs with plain blocks, and with planned ones, which name their accounts beforehand.
+// transactions collide. Each skew runs with plain transactions, and with planned ones, which name their accounts beforehand.
 
 const (
 	bankClients = 64
@@ -88,7 +88,7 @@ func (b *bench) smallBank(ctx context.Context, s *store, p txnPlan) error {
 	section := &report.Section{
 		Title:   fmt.Sprintf("SmallBank: %d clients transfer money between %d of %d accounts", bankClients, transferSize, p.accounts),
 		Columns: tradeColumns("", "transfers/s"),
-		Notes:   []string{blockNote, "The sum of all accounts is checked after each turn."},
+		Notes:   []string{txnNote, "The sum of all accounts is checked after each turn."},
 	}
 
 	all, err := b.inTurns(ctx, section, p.rounds, loads)

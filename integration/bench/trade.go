@@ -15,15 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the timing loop for atomic blocks. store.load lets each client run one block after another for a turn, and
-// counts commits, tries and the silos' processor time. For a block in doubt it asks for the outcome, so that the count of
+// This file has the timing loop for transactions. store.load lets each client run one transaction after another for a turn, and
+// counts commits, attempts and the silos' CPU time. For a transaction in doubt it asks for the outcome, so that the count of
 // commits is exact.
 
 // trade has the figures of one turn of a load.
 type trade struct {
 	sample
-	commits int64         // with the first block of each client, which comes before the clock runs
-	tries   int64         // of the commits: one each, and more where blocks got into each other's way
+	commits int64         // including the first transaction of each client, which runs before the timing starts
+	tries   int64         // the attempts of the commits: one each, and more where transactions conflicted
 	refused int64         // answered with an error that says that nothing happened
 	cpu     time.Duration // of the silos
 
@@ -76,11 +76,11 @@ func (all trades) row(name string) report.Row {
 	}
 }
 
-// block makes one call that begins an atomic block, and returns how many tries that took.
-type block func(ctx context.Context, r *rand.Rand) (tries int64, err error)
+// txnFunc makes one call that begins a transaction, and returns how many attempts it took.
+type txnFunc func(ctx context.Context, r *rand.Rand) (tries int64, err error)
 
-// load lets clients run blocks for a while, and counts what was committed.
-func (s *store) load(ctx context.Context, clients int, d time.Duration, do block) (t trade, err error) {
+// load lets clients run transactions for a while, and counts what was committed.
+func (s *store) load(ctx context.Context, clients int, d time.Duration, do txnFunc) (t trade, err error) {
 	ctx, cancel := context.WithTimeout(ctx, d+child.StartWithin)
 	defer cancel()
 

@@ -220,7 +220,7 @@ func (b *bench) sumTrials(all []*trial) {
 	s := &report.Section{
 		Title:   "throughput with a mechanism ÷ without it, on three silo processes",
 		Columns: report.Row{"tuning", "load", "clients", "a second", "pairs", "gain", "± 2 standard errors", ""},
-		Notes:   []string{blockNote, "The row " + release + " has the silos of " + baseRelease + " as its other side. The clients are of this build."},
+		Notes:   []string{txnNote, "The row " + release + " has the silos of " + baseRelease + " as its other side. The clients are of this build."},
 	}
 
 	b.Sections = append(b.Sections, s)

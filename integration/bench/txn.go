@@ -13,13 +13,12 @@ import (
 )
 
 // This file has bench txn. Its part purchases compares purchases with bare saves on the same three silo processes, with one
-// client and with many. The type load and inTurns, which lets loads take turns, also serve the other benchmarks of atomic
-// blocks.
+// client and with many. The type load and inTurns, which lets loads take turns, also serve the other benchmarks of transactions.
 
 // manyClients keep three silos busy.
 const manyClients = 256
 
-// txnPlan is how long atomic blocks are measured.
+// txnPlan is how long transactions are measured.
 type txnPlan struct {
 	rounds   int
 	turn     time.Duration
@@ -88,13 +87,13 @@ func (s *store) buying(name string, clients, among int, d time.Duration) load {
 	return load{name, func(ctx context.Context) (trade, error) { return s.trade(ctx, clients, among, d) }}
 }
 
-const blockNote = "Strict serializable. A majority of three replicas has synced before the answer, all on this machine's disk."
+const txnNote = "Strict serializable. A majority of three replicas has synced before the answer, all on this machine's disk."
 
 func (b *bench) purchaseBars(ctx context.Context, s *store, p txnPlan) error {
 	section := &report.Section{
 		Title:   fmt.Sprintf("purchases: debit one of %d wallets, take an item, insert an order", wallets),
 		Columns: tradeColumns("", "blocks/s"),
-		Notes:   []string{blockNote, "Money, stock and orders are compared after each turn."},
+		Notes:   []string{txnNote, "Money, stock and orders are compared after each turn."},
 	}
 
 	reading := func(ctx context.Context, r *rand.Rand) (int64, error) {

@@ -19,9 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
-// This file has bench zones: one cluster of six silo processes, in three zones that relays put 80 ms apart. The part
-// purchase measures how many round trips the distance adds to a lone purchase, beside the same cluster without delay. The
-// part loss kills the leaders' region, and checks that blocks commit again and that no acknowledged purchase is lost.
+// This file has bench zones: one cluster of six silo processes, in three zones that relays put 80 ms apart. The part purchase
+// measures how many round trips the distance adds to a lone purchase, beside the same cluster without delay. The part loss kills
+// the leaders' region, and checks that transactions commit again and that no acknowledged purchase is lost.
 
 const (
 	roleZoned = "zoned"

@@ -114,7 +114,7 @@ func TestARunIsDeletedOnlyAfterItsEnd(t *testing.T) {
 	})
 }
 
-// Blocks exchange what two cubbies hold. One has a coin, and the states of the others are absent.
+// Transactions exchange what two cubbies hold. One has a coin, and the states of the others are absent.
 func TestBlocksThatDeleteLoseNoCoin(t *testing.T) {
 	t.Parallel()
 	onThreeSilos(t, func(t *testing.T, s *simulation) {

@@ -1,5 +1,5 @@
-// Command life takes one application, which uses every feature, through the events in the life of a cluster: upgrades,
-// restores, moves, sick disks and failing code. After each event it checks all that was stored, and writes anew.
+// Command life takes one application, which uses every feature, through the events in the life of a cluster: upgrades, restores,
+// moves, failing disks and failing code. After each event it checks all that was stored, and writes new data.
 //
 // A new feature is one more entry in a list of package shop, and a new event one more of [rows].
 //

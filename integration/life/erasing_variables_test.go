@@ -195,7 +195,7 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 		var holdAt func(int) // one of the silos is no replica
 		holdAt = func(i int) {
 			if i == 4 {
-				require.ErrorIs(t, txn.Atomic(ctx, s, func(in context.Context) error { // the deletion overtakes the block
+				require.ErrorIs(t, txn.Atomic(ctx, s, func(in context.Context) error { // the deletion overtakes the transaction
 					return errors.Join(shop.Tags.At(s, ada.key).Add(in, 9), shop.Tags.At(s, bob.key).Add(in, 9), shop.Tags.Delete(ctx, s, ada.key))
 				}), variable.ErrDeleted)
 				time.Sleep(time.Second)

@@ -294,7 +294,7 @@ func (p *processes) client(ctx context.Context, b build) (grains.Caller, error) 
 	return p.clients[b], nil
 }
 
-// hangUp closes the clients. The next round connects anew.
+// hangUp closes the clients. The next round reconnects.
 func (p *processes) hangUp() {
 	for _, c := range p.clients {
 		_ = c.Close() // its silos may be gone

@@ -17,8 +17,8 @@ import (
 // This file has the rows in which the application's own code fails. userCode checks retries and dead letters. broken checks
 // that failures show in the status, in the metrics and on the live page.
 
-// userCode gives a worker each fault, with work from each source. A round goes on meanwhile. What is given up must have had
-// its tries, and must succeed when the worker is mended.
+// userCode gives a worker each fault, with work from each source. A round goes on meanwhile. Work that is given up must have used
+// all its attempts, and must succeed when the worker is fixed.
 func (t *trial) userCode(ctx context.Context) error {
 	each := func(what string, do func(ctx context.Context, u probe.Use, source, fault string) error) func() error {
 		return func() error {
@@ -87,7 +87,7 @@ func (t *trial) broken(ctx context.Context) error {
 		return shop.Buy.At(c, shop.Spoil).Start(ctx, shop.Purchase{Key: shop.Spoil})
 	}
 
-	mend := func(ctx context.Context, c grains.Caller) error {
+	fix := func(ctx context.Context, c grains.Caller) error {
 		return shop.Spoiled.On(c).Remove(probe.Sure(ctx), shop.Spoil)
 	}
 	return inOrder(
@@ -95,13 +95,13 @@ func (t *trial) broken(ctx context.Context) error {
 		func() (err error) {
 			for _, area := range []string{"view", "process", "saga", "durable call", "dead letter"} {
 				err = errors.Join(err, t.expect(ctx, "a trouble of a "+area+" must show", func(ctx context.Context, _ grains.Caller) error {
-					return t.showsTrouble(ctx, area)
+					return t.showsWarning(ctx, area)
 				}))
 			}
 
 			return err
 		},
-		func() error { return t.expect(ctx, "mending", mend) },
+		func() error { return t.expect(ctx, "mending", fix) },
 		func() error { return t.after(ctx, "a view, a process and a saga have failed, and are mended") },
 		func() error {
 			m.kill()
@@ -114,7 +114,7 @@ func (t *trial) broken(ctx context.Context) error {
 		func() error { return t.restarted(ctx, "it is back") })
 }
 
-func (t *trial) showsTrouble(ctx context.Context, area string) error {
+func (t *trial) showsWarning(ctx context.Context, area string) error {
 	r, err := t.silos.Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return err

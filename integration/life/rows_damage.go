@@ -63,7 +63,7 @@ func (t *trial) moveToImage(ctx context.Context) (err error) {
 		}
 	}
 
-	// Restore mounts the image anew, which syncs the files.
+	// Restore remounts the image, which syncs the files.
 	return inOrder(t.silos.image.Restore, func() error { return t.silos.start(ctx) })
 }
 

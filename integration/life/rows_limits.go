@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the row "limits". For each documented limit it sends input of the largest allowed size and of a larger one,
-// from a client, in a block and from a device. Input that is too large must be refused with a typed error. Input that is
+// This file has the row "limits". For each documented limit it sends input of the largest allowed size and of a larger one, from
+// a client, in a transaction and from a device. Input that is too large must be refused with a typed error. Input that is
 // accepted must have its effect.
 
 // limit is one that the manual states.
@@ -22,7 +22,7 @@ type limit struct {
 	name string
 	// The size at is accepted, and over is refused.
 	at, over int
-	// plain says that no atomic block can give this input.
+	// plain means that this input cannot be sent in a transaction.
 	plain bool
 	give  func(ctx context.Context, c grains.Caller, key string, size int) error
 	// arrived reports whether input that was accepted has had its effect. It is nil if give itself shows that.
@@ -142,13 +142,13 @@ type path struct {
 	take func(ctx context.Context, u probe.Use, give func(context.Context, grains.Caller) error) error
 }
 
-const inBlock = "a block"
+const inTxn = "a block"
 
 var paths = []path{
 	{"a client", func(ctx context.Context, u probe.Use, give func(context.Context, grains.Caller) error) error {
 		return give(ctx, u)
 	}},
-	{inBlock, func(ctx context.Context, u probe.Use, give func(context.Context, grains.Caller) error) error {
+	{inTxn, func(ctx context.Context, u probe.Use, give func(context.Context, grains.Caller) error) error {
 		return txn.Atomic(ctx, u, func(ctx context.Context) error { return give(ctx, u) })
 	}},
 	{"a device", func(ctx context.Context, u probe.Use, give func(context.Context, grains.Caller) error) error {
@@ -172,7 +172,7 @@ func (t *trial) limits(ctx context.Context) error {
 	for _, l := range limits {
 		for _, p := range paths {
 			for _, size := range []int{l.at, l.between(), l.over} {
-				if size > 0 && !(l.plain && p.name == inBlock) {
+				if size > 0 && !(l.plain && p.name == inTxn) {
 					key := fmt.Sprintf("%d as %s from %s", size, l.name, p.name)
 					tasks = append(tasks, task{probe.Feature{Name: "input"}, key, nil, l.try(p, size)})
 				}

@@ -57,7 +57,7 @@ func (t *trial) restore(ctx context.Context) error {
 			})
 		},
 		func() error { return t.expect(ctx, "a feed of the old cluster must be refused", t.refusesPosition) },
-		func() error { return t.handBack(ctx) },
+		func() error { return t.resubmit(ctx) },
 		func() error {
 			for _, f := range t.features() {
 				if f.Write != nil && !f.OnDevice {
@@ -134,8 +134,8 @@ func refusesSession(ctx context.Context, c grains.Caller, token string) error {
 	return err
 }
 
-// handBack has each device notice the restored cluster, and hand back what that lacks.
-func (t *trial) handBack(ctx context.Context) error {
+// resubmit has each device notice the restored cluster, and resubmit the changes that the cluster lacks.
+func (t *trial) resubmit(ctx context.Context) error {
 	again := func(n *edge.Node) error {
 		return inOrder(
 			func() error {

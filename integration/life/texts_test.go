@@ -91,7 +91,7 @@ func TestOperatorsSeeAndEraseTextsAndLists(t *testing.T) {
 	})
 }
 
-// Some blocks run at a silo that has not heard of the one before.
+// Some transactions run on a silo that has not seen the previous one.
 func TestABlockEditsWhatTheBlockBeforeHasLeft(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -78,8 +78,8 @@ func (t *trial) restarted(ctx context.Context, event string) error {
 	return t.after(ctx, event)
 }
 
-// after makes a round. If the cluster is whole, its replicas, a feed and the dashboards must agree afterwards, and it must
-// report no trouble.
+// after makes a round. If the cluster is whole, its replicas, a feed and the dashboards must agree afterwards, and it must report
+// no health warning.
 func (t *trial) after(ctx context.Context, event string) error {
 	t.say("round %d: %s", t.last+1, event)
 	if err := t.round(ctx); err != nil || !t.whole() {
@@ -123,16 +123,16 @@ func (t *trial) converged(ctx context.Context, _ grains.Caller) error {
 	return err
 }
 
-// calm accepts the troubles that the features always have: dead letters, and a durable call that waits.
+// calm accepts the health warnings that the features always have: dead letters, and a durable call that waits.
 func (t *trial) calm(ctx context.Context, _ grains.Caller) error {
 	r, err := t.silos.Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return err
 	}
 
-	for _, trouble := range r.Troubles {
-		if trouble.Area != "dead letter" && (trouble.Area != "durable call" || trouble.Name != "shop.Till.Deliver") {
-			return fmt.Errorf("it reports %+v", trouble)
+	for _, warning := range r.Troubles {
+		if warning.Area != "dead letter" && (warning.Area != "durable call" || warning.Name != "shop.Till.Deliver") {
+			return fmt.Errorf("it reports %+v", warning)
 		}
 	}
 

@@ -116,7 +116,7 @@ func use(ctx context.Context, c *cluster.Client) error {
 	case 2:
 		_, err := bank.GetAccount(c, a).Deposit(ctx, 1)
 		return err
-	default: // in a block of the client's own
+	default: // in a transaction that the client begins
 		return txn.Atomic(ctx, c, func(ctx context.Context) error {
 			if _, err := bank.GetAccount(c, a).Deposit(ctx, 1); err != nil {
 				return err

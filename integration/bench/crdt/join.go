@@ -33,9 +33,9 @@ func (j *join) ratio() float64 { return report.Ratio(j.set, j.bare, report.Time)
 // the set's keys have already come from the other replica in such deltas. So the timed joins continue how the set has grown,
 // as the timed inserts do for the map, and both run code that has just run.
 //
-// Set and map are made anew, outside the timing, before they have grown by more than a tenth. Nothing is deleted from them,
-// because a map is slow to reuse deleted entries. No element comes twice, so none is in a processor cache beforehand. There
-// must be a tenth as many fresh elements as keys, or ten for each join.
+// The set and the map are rebuilt, outside the timing, before they have grown by more than a tenth. Nothing is deleted from them,
+// because a map is slow to reuse deleted entries. No element comes twice, so none is in a processor cache beforehand. There must
+// be a tenth as many fresh elements as keys, or ten for each join.
 func measureJoin[K comparable](ctx context.Context, keys, fresh []K, rounds, joins int) (j join, err error) {
 	fresh = fresh[:novelty*min(joins, len(keys)/10/novelty)]
 	set := &joining[K]{keys: keys, fresh: fresh}

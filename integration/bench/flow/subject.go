@@ -191,9 +191,8 @@ func (s *subject) changes(run *running, times int) report.Cost {
 	return cost
 }
 
-// inserts returns the cost of an insert into a bare map of n. The map is made anew, which is not counted,
-// before it has grown by more than a tenth; nothing is taken out of it, for a map is slow to take up again
-// what was deleted.
+// inserts returns the cost of an insert into a bare map of n entries. The map is rebuilt, outside the timing, before it has grown
+// by more than a tenth. Nothing is deleted from it, because a map is slow to reuse deleted entries.
 func (s *subject) inserts(times int) report.Cost {
 	var w report.Stopwatch
 	done := 0

@@ -35,7 +35,7 @@ func startEtcd(ctx context.Context, dir string) (_ system, err error) {
 	}()
 
 	var configs []*embed.Config
-	var founders []string
+	var initialMembers []string
 	for i := range 3 {
 		c := embed.NewConfig()
 		c.Name, c.Dir, c.LogLevel = fmt.Sprint("m", i), filepath.Join(dir, fmt.Sprint(i)), "fatal"
@@ -45,11 +45,11 @@ func startEtcd(ctx context.Context, dir string) (_ system, err error) {
 		}
 
 		c.ListenPeerUrls, c.AdvertisePeerUrls, c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{peer}, []url.URL{peer}, nil, nil
-		configs, founders = append(configs, c), append(founders, c.Name+"="+peer.String())
+		configs, initialMembers = append(configs, c), append(initialMembers, c.Name+"="+peer.String())
 	}
 
 	for _, c := range configs {
-		c.InitialCluster = strings.Join(founders, ",")
+		c.InitialCluster = strings.Join(initialMembers, ",")
 		m, err := embed.StartEtcd(c)
 		if err != nil {
 			return nil, err

@@ -94,7 +94,7 @@ var Heights = flow.OrderBy("heights", FlagHeightIndex,
 // Flag commits, and the Lookout with its key watches.
 type Flag interface {
 	grains.Keyed[int64]
-	// Raise is one atomic block.
+	// Raise is one transaction.
 	Raise(ctx context.Context, way Way) error
 }
 

@@ -20,7 +20,7 @@ const (
 	Read          Kind = "read"
 	Write         Kind = "write"
 	CompareAndSet Kind = "cas"
-	Touch         Kind = "touch" // outside of any atomic block
+	Touch         Kind = "touch" // outside of any transaction
 	Relay         Kind = "relay" // the same, and lets another register take
 	Take          Kind = "take"  // for a register that relays
 )
@@ -37,8 +37,8 @@ type Turn struct {
 	End   int64 `json:"end"`
 	Seq   int64 `json:"seq,omitempty"` // of the state that it read or wrote
 	Wrote bool  `json:"wrote,omitempty"`
-	// Effective: the turn returned no error, and was no part of its caller's block, which decides later; what
-	// it did is committed. Whether somebody took a plain turn's answer is for the history to say.
+	// Effective reports whether the turn's changes are committed: it returned no error, and was not part of its caller's
+	// transaction, which is decided later. Only the history shows whether anybody received the answer of a plain turn.
 	Effective bool `json:"effective"`
 }
 

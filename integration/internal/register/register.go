@@ -51,12 +51,12 @@ var (
 // Register holds a number; its first is 0.
 type Register interface {
 	grains.Keyed[Key]
-	// Read returns the value, in an atomic block.
+	// Read returns the value, in a transaction.
 	//grain:readonly
 	Read(ctx context.Context, op Op) (Seen, error)
-	// Write replaces the value by op, in an atomic block.
+	// Write replaces the value by op, in a transaction.
 	Write(ctx context.Context, op Op) (Seen, error)
-	// CompareAndSet replaces the value by op if it is old, in an atomic block.
+	// CompareAndSet replaces the value by op if it is old, in a transaction.
 	CompareAndSet(ctx context.Context, op Op, old int64) (Seen, error)
 	// Touch is a plain turn: what it says of its activation is all that it says, and nothing but there
 	// being one activation at a time makes it true.
@@ -90,7 +90,7 @@ func (r *register) noted(ctx context.Context, op Op, kind Kind, turn func() (See
 	return seen, err
 }
 
-// change runs f on the state in an atomic block. f reports whether it wrote.
+// change runs f on the state in a transaction. f reports whether it wrote.
 func (r *register) change(ctx context.Context, kind Kind, f func(c *Cell) bool) (Seen, error) {
 	return txn.AtomicValue(ctx, r, func(ctx context.Context) (Seen, error) {
 		c, err := r.cell.Read(ctx)

@@ -44,8 +44,8 @@ type Processes struct {
 	launch      Launch
 }
 
-// Spawn founds a cluster of n silos in a new directory below parent, or below the system's for temporary files if that is "".
-// It leaves nothing behind if it fails.
+// Spawn bootstraps a cluster of n silos in a new directory below parent, or below the system's temporary directory if parent is
+// "". It leaves nothing behind if it fails.
 func Spawn(ctx context.Context, n int, parent string, launch Launch) (_ *Processes, err error) {
 	p := &Processes{launch: launch}
 	p.Dir, err = os.MkdirTemp(parent, "data-")

@@ -1,3 +1,3 @@
-// Package shop is the grains that the benchmarks call: a counter, whose methods do next to nothing, and a
-// shop, whose purchase is an atomic block over two grains and a variable.
+// Package shop has the grains that the benchmarks call: a counter, whose methods do next to nothing, and a shop, whose purchase
+// is a transaction over two grains and a variable.
 package shop

@@ -20,7 +20,7 @@ type Sheet interface {
 	Write(ctx context.Context, text []byte) error
 	// Save saves a small state so many times.
 	Save(ctx context.Context, times int64) error
-	// Tally adds 1 to its one of [Tallies], in an atomic block.
+	// Tally adds 1 to this grain's variable in [Tallies], in a transaction.
 	Tally(ctx context.Context) error
 }
 

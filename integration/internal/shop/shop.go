@@ -176,8 +176,8 @@ type Wallet interface {
 	// Purse returns the state.
 	//grain:readonly
 	Purse(ctx context.Context) (Purse, error)
-	// Buy takes one of the item, pays for it and writes the order, in one atomic block. It returns how
-	// many tries that took. Error: *[Missing].
+	// Buy takes one of the item, pays for it and writes the order, in one transaction. It returns how many attempts that took.
+	// Error: *[Missing].
 	Buy(ctx context.Context, item ItemID) (tries int64, err error)
 	// BuyHeavy is Buy with about 0.3 ms of computation in its atomic block.
 	BuyHeavy(ctx context.Context, item ItemID) (tries int64, err error)

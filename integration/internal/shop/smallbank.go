@@ -14,10 +14,10 @@ type AccountID int64
 // which takes money from one account and gives it to several.
 type Account interface {
 	grains.Keyed[AccountID]
-	// Transfer gives an amount to each of the others, one after the other, in one atomic block. It returns how many tries
-	// that took. Error: *[Missing].
+	// Transfer gives an amount to each of the others, one after the other, in one transaction. It returns how many attempts that
+	// took. Error: *[Missing].
 	Transfer(ctx context.Context, amount int64, to []AccountID) (tries int64, err error)
-	// TransferPlanned is Transfer in a block that names its accounts beforehand, as in Snapper's deterministic mode.
+	// TransferPlanned is Transfer in a transaction that names its accounts beforehand, as in Snapper's deterministic mode.
 	TransferPlanned(ctx context.Context, amount int64, to []AccountID) (tries int64, err error)
 	// Credit adds to the balance.
 	Credit(ctx context.Context, amount int64) error
@@ -43,7 +43,7 @@ func (a *account) TransferPlanned(ctx context.Context, amount int64, to []Accoun
 	return txn.PlannedValue(ctx, a, plan, a.transfer(amount, to))
 }
 
-// transfer is the block of both.
+// transfer returns the atomic block of Transfer and TransferPlanned.
 func (a *account) transfer(amount int64, to []AccountID) func(context.Context) (int64, error) {
 	var tries int64
 	return func(ctx context.Context) (int64, error) {

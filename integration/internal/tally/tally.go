@@ -1,4 +1,4 @@
-// Package tally is how the programs chaos and simulate see whether a turn lasts until its block has committed.
+// Package tally is how the programs chaos and simulate see whether a turn lasts until its transaction has committed.
 package tally
 
 import (
@@ -14,10 +14,10 @@ import (
 // Key names a tally.
 type Key string
 
-// Tally is a number that grows. It has a plain field, and code after its block, so its turns must not end early.
+// Tally is a number that grows. It has a plain field, and code after its transaction, so its turns must not end early.
 type Tally interface {
 	grains.Keyed[Key]
-	// Raise adds one, in an atomic block. It returns how many other turns of the activation began between the block's last
+	// Raise adds one, in a transaction. It returns how many other turns of the activation began between the transaction's last
 	// attempt and the end of the method. That must be none. Between two attempts, other turns may run.
 	Raise(ctx context.Context) (int64, error)
 }

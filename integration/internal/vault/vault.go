@@ -61,7 +61,7 @@ type Ear interface {
 // Vault belongs to its key.
 type Vault interface {
 	grains.Keyed[string]
-	// Store begins a block.
+	// Store begins a transaction.
 	Store(ctx context.Context, lines []Line) error
 	// Fail fails in the way that how names. Any other text is that of its error.
 	Fail(ctx context.Context, how string) error

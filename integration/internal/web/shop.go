@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the grain and the saga on which clients try atomic blocks, typed errors, idempotency keys and signals.
+// This file has the grain and the saga on which clients try transactions, typed errors, idempotency keys and signals.
 
 // ErrSoldOut is the error of buying the item "unicorn".
 var ErrSoldOut = errors.New("sold out")

@@ -196,7 +196,7 @@ func operate(s *shell) {
 	bob := signIn(t, "Bob", addr)
 	bob.sees("milk")
 	bob.seesPhoto()
-	bob.sees("eggs") // the backup lacks it, and Ada's page has handed it back
+	bob.sees("eggs") // the backup lacks it, and Ada's page has resubmitted it
 	bob.seesPhotos(2)
 
 	t.Log("a photo is too large")

@@ -17,7 +17,7 @@ import (
 
 const advice = "upgrade to 630e351e first, or stop all silos"
 
-// house is a cluster of theatre processes. It has addresses for two silos more than have founded it.
+// house is a cluster of theatre processes. It has addresses for two more silos than it was bootstrapped with.
 type house struct {
 	*testing.T
 	dir     string

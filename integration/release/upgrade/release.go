@@ -40,13 +40,13 @@ type Step struct {
 	OldCode bool
 }
 
-// RunRelease founds a cluster of the release, replaces its silos while a client of either build calls, and then looks at
-// what was written. The error lists every call that failed. Says are lines about where it is.
+// RunRelease bootstraps a cluster of the release, replaces its silos while a client of either build calls, and then looks at what
+// was written. The error lists every call that failed. It writes progress lines to out.
 //
 // No call may fail, with one exception. A silo of a release waits a fixed time for its clients when it stops, so a
 // starved client can lose the calls that are on their way to that silo. The clients are replaced after each stop, which
 // tells those calls from all others.
-func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) {
+func RunRelease(ctx context.Context, p ReleasePlan, out io.Writer) (err error) {
 	running, err := rig.Spawn(ctx, silos, "", rig.Program(p.Release, "silo"))
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 			if failed := c.Stop(); failed != nil && (cut == "" || !onlyCutOff(c.Log(), cut)) {
 				err = errors.Join(err, failed)
 			} else if failed != nil {
-				fmt.Fprintf(says, "the release has cut calls off as it stopped: %v\n", failed)
+				fmt.Fprintf(out, "the release has cut calls off as it stopped: %v\n", failed)
 			}
 		}
 
@@ -139,7 +139,7 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 			return fmt.Errorf("silo %d, of %s: %w", step.Silo+1, name, err)
 		}
 
-		fmt.Fprintf(says, "silo %d is of %s, and serves after %v\n", step.Silo+1, name, time.Since(began).Round(time.Millisecond))
+		fmt.Fprintf(out, "silo %d is of %s, and serves after %v\n", step.Silo+1, name, time.Since(began).Round(time.Millisecond))
 		if err := callMore(ctx, clients, p.Between); err != nil {
 			return fmt.Errorf("with silo %d of %s: %w", step.Silo+1, name, err)
 		}

@@ -41,7 +41,7 @@ func commandOf(t *testing.T, commit string) []string {
 
 	require.NoError(t, err)
 
-	// A release cannot be mended, so the race detector reports only on this build.
+	// A release cannot be fixed, so the race detector reports only on this build.
 	return []string{"env", "GORACE=report_bugs=0 atexit_sleep_ms=0", exe}
 }
 
@@ -52,9 +52,9 @@ func thisBuild(t *testing.T) []string {
 	return []string{exe, theatreCommand}
 }
 
-// Silos of the last release are replaced by this build while an old and a new client call. One goes back in between:
-// until all are new, nothing is written that the release does not know. Then a silo of this build opens what this build
-// has written since all know its format. The application's code is generated anew too.
+// Silos of the last release are replaced by this build while an old and a new client call. One goes back in between: until all
+// are new, nothing is written that the release does not know. Then a silo of this build opens what this build has written since
+// all know its format. The application's code is regenerated too.
 func TestUpgradeFromTheLastRelease(t *testing.T) {
 	turn(t)
 	release := commandOf(t, releases.Release)

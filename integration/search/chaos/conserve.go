@@ -262,7 +262,7 @@ func (r *finalState) checkCounters(ops []*operation) (bad []violation) {
 	return bad
 }
 
-// checkTransfers compares money, the senders' journals and their counters, which one block changes.
+// checkTransfers compares money, the senders' journals and their counters, which one transaction changes.
 func (r *finalState) checkTransfers(ops []*operation) (bad []violation) {
 	byNote := map[string]*operation{}
 	for _, o := range ops {

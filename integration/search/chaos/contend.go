@@ -20,7 +20,7 @@ const (
 	contendedLists = 4
 )
 
-// contentions is what the experiment blocks has found.
+// contentions holds the results of the experiment "blocks".
 type contentions struct {
 	runs
 	lasted time.Duration

@@ -155,8 +155,8 @@ func (r *run) isolate(silo int, most, one *childClient) {
 func (r *run) heal(silo int, lose bool, clients ...*childClient) {
 	for s := 1; s <= silos; s++ {
 		if s != silo {
-			r.fabric.mend(pair{silo, s}, lose)
-			r.fabric.mend(pair{s, silo}, lose)
+			r.fabric.heal(pair{silo, s}, lose)
+			r.fabric.heal(pair{s, silo}, lose)
 		}
 	}
 

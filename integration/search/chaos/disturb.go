@@ -152,7 +152,7 @@ func (r *run) make(ctx context.Context, f fault) error {
 
 		hold(ctx, f.For)
 		for _, w := range f.Ways {
-			r.fabric.mend(w, f.Lose)
+			r.fabric.heal(w, f.Lose)
 		}
 
 		return nil

@@ -16,22 +16,21 @@
 //	rolling    what calls notice of a restart of all silos, one after the other
 //	join       how soon 100,000 active grains answer where they belong when a fourth silo comes
 //	cut        what clients on either side see when one of three silos is cut off, and healed
-//	blocks     whether transactions that get in each other's way are strictly serializable
+//	blocks     whether transactions that conflict are strictly serializable
 //	power      whether what was answered is there when all silos have lost power at once
 //	flip       whether a silo in whose files a byte was changed has the right data, or refuses to serve
 //	placement  how evenly keys are dealt out, and how few move, counted in a registry
 //
-// Each run founds a cluster whose silos reach each other through a proxy, in this process, for each ordered
-// pair, and lets callers write and read registers, variables and accounts. Callers reach the silos directly,
-// so that one that is cut off is still asked; some clients are processes of their own that reach only some
-// silos.
+// Each run bootstraps a cluster whose silos reach each other through a proxy, in this process, for each ordered pair, and lets
+// callers write and read registers, variables and accounts. Callers reach the silos directly, so that one that is cut off is
+// still asked; some clients are processes of their own that reach only some silos.
 //
-// Then it checks: every call was answered in time, by a result or a typed error; each register's history
-// is linearizable (by porcupine); transactions that read lists and append to them are strictly serializable (by
-// package listappend); the journals that the silos keep of their turns show that no two
-// activations of a grain were at work at once in a way that counts, and that none was heard that had a
-// successor; variables and accounts hold what was answered, once, and sets what blocks did to them, in the order
-// in which the blocks have committed; replicas are equal; a turn with code after its block lasts until that has run.
+// Then it checks: every call was answered in time, by a result or a typed error; each register's history is linearizable (by
+// porcupine); transactions that read lists and append to them are strictly serializable (by package listappend); the journals
+// that the silos keep of their turns show that no two activations of a grain were at work at once in a way that counts, and that
+// none was heard that had a successor; variables and accounts hold what was answered, once, and sets what transactions did to
+// them, in the order in which the transactions have committed; replicas are equal; a turn with code after its transaction lasts
+// until that has run.
 //
 // Seeds of the whole duration have four silos in three zones, unless they are paced; others have three silos.
 //
@@ -56,11 +55,11 @@
 //	epoch      calls of a grain that has a successor are let in
 //	ownership  a silo runs calls of grains that it does not own
 //	wait       a silo is removed before its lease must have run out
-//	reads      what a block has only read, in the turn that it began in, is not validated
-//	outcome    a block that is asked about is called aborted, and may commit after that
-//	versions   a block that reads a state in two versions validates the first, and changes the second
-//	order      what a block does to a variable observes a replica, and not the blocks that were committed before
-//	turn       a turn is given up when its block is submitted, whatever the method and the block do
+//	reads      what a transaction has only read, in the turn that it began in, is not validated
+//	outcome    a transaction that is asked about is called aborted, and may commit after that
+//	versions   a transaction that reads a state in two versions validates the first, and changes the second
+//	order      what a transaction does to a variable observes a replica, and not the transactions that were committed before
+//	turn       a turn is given up when its transaction is submitted, whatever the method and the atomic block do
 //
 // It ends with a table of bars, which it writes to integration/results/chaos.json too, or with --ledgers to
 // chaos-ledgers.json. It exits 0 when it
@@ -86,21 +85,20 @@
 //   - experiment: a phase other than seeds. It has a fixed script.
 //   - bar: a line of the report with a required value. A figure is a line without one. The functions named sum… add both.
 //   - history: all operations of the clients, with their times and outcomes.
-//   - journal: the file in which a silo records the turns of its registers. It is no grains.Journal. The journal of an
-//     account is the set of its transfers.
+//   - journal: the file in which a silo records the turns of its registers. It is not a grains.Journal. The journal of an account
+//     is the set of its transfers.
 //   - fabric: the proxies between the processes. They can hold back, delay and break traffic.
-//   - place: the number of a process in the fabric. In the loads over lists it is an index: each place has one current
-//     list, which a new one replaces when it is full.
-//   - founders: the three silos that start the cluster.
+//   - place: the number of a process in the fabric. In the loads over lists it is an index: each place has one current list,
+//     which a new one replaces when it is full.
+//   - bootstrap silos: the three silos that start the cluster.
 //   - bystander: a register that is only touched, to find out which silo serves it.
-//   - touch, relay: plain turns of a register, outside of any block. A relay calls a second register.
+//   - touch, relay: plain turns of a register, outside of any transaction. A relay calls a second register.
 //   - takeover: the time until the grains of a lost silo answer elsewhere. Recovery lasts until writes succeed too.
-//   - goodput: successful calls a second. The quiet is the time before the first fault, and the calm follows a series
-//     of faults.
+//   - goodput: successful calls a second. The quiet is the time before the first fault, and the calm follows a series of faults.
 //   - walk: a transaction that reads lists and appends to them. A mark is one that also changes a set.
-//   - rush: transactions that begin at the same moment and all use one list, the hottest. The beat is the time between
-//     two rushes.
+//   - rush: transactions that begin at the same moment and all use one list, the hottest. The beat is the time between two
+//     rushes.
 //   - tally: a grain that shows whether other turns began before its own had ended. To raise it is to call it.
 //   - placed: grains are on the silo that leads their ledger.
-//   - lane: serial execution of blocks that collide, as metrics, tunings and the report call it.
+//   - lane: serial execution of transactions that collide, as metrics, tunings and the report call it.
 package main

@@ -11,17 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has two scenarios of mutate.go that need a block in doubt. A child client begins the block, while the proxies
-// hold back what it sends to all silos but one. So its commit record does not reach the ledger's leader, and the call times
-// out. A second client asks for the outcome, which aborts the block. Then the held bytes are released. The block must stay
-// aborted, and nobody may have read its writes.
+// This file has two scenarios of mutate.go that need a transaction in doubt. A child client begins the transaction, while the
+// proxies hold back what it sends to all silos but one. So its commit record does not reach the ledger's leader, and the call
+// times out. A second client asks for the outcome, which aborts the transaction. Then the held bytes are released. The
+// transaction must stay aborted, and nobody may have read its writes.
 
-// doubtWithin is the deadline of a block that is to end in doubt. It is long enough for the block to be submitted. It is too
-// short for the client to give up the silent connection, which would drop the held bytes.
+// doubtWithin is the deadline of a transaction that is to end in doubt. It is long enough for the transaction to be submitted. It
+// is too short for the client to give up the silent connection, which would drop the held bytes.
 const doubtWithin = 500 * time.Millisecond
 
-// blockInDoubt is a block that a client has submitted, and whose commit record the proxies hold back.
-type blockInDoubt struct {
+// txnInDoubt is a transaction that a client has submitted, and whose commit record the proxies hold back.
+type txnInDoubt struct {
 	*operation
 	r    *run
 	from *childClient // who has begun it
@@ -34,10 +34,10 @@ var (
 	errNotAborted = errors.New("who asked was not told that the block is aborted: the script needs that")
 )
 
-// doubt makes the block of an operation end in doubt. During the block the client reaches only one silo. opAt returns an
-// operation that calls only grains of that silo, or nil if there is none.
-func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*blockInDoubt, error) {
-	d := &blockInDoubt{r: r}
+// doubt makes the transaction of an operation end in doubt. During the transaction the client reaches only one silo. opAt returns
+// an operation that calls only grains of that silo, or nil if there is none.
+func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*txnInDoubt, error) {
+	d := &txnInDoubt{r: r}
 	var err error
 	d.from, err = r.startChildClient(ctx, silos+1)
 	if err != nil {
@@ -49,14 +49,14 @@ func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*block
 		return nil, err
 	}
 
-	// The ledger's leader is not known here. If the client reaches the leader, the block commits, and the next try uses
-	// another silo. Each silo is tried twice, because a busy machine may be too slow to submit the block.
-	for try := range 2 * silos {
+	// The ledger's leader is not known here. If the client reaches the leader, the transaction commits, and the next attempt uses
+	// another silo. Each silo is tried twice, because a busy machine may be too slow to submit the transaction.
+	for attempt := range 2 * silos {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 
-		silo := try%silos + 1
+		silo := attempt%silos + 1
 		d.operation = opAt(silo)
 		if d.operation == nil {
 			continue
@@ -71,7 +71,7 @@ func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*block
 			return d, nil
 		}
 
-		d.mend()
+		d.heal()
 		if err != nil {
 			r.say("%s: a block that was to end in doubt: %v", r.name, err)
 		}
@@ -81,7 +81,7 @@ func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*block
 }
 
 // cut holds what the client sends to other silos than one.
-func (d *blockInDoubt) cut(silo int) {
+func (d *txnInDoubt) cut(silo int) {
 	for s := range d.r.silos {
 		if p := (pair{d.from.place, s + 1}); p.To != silo {
 			d.cuts = append(d.cuts, p)
@@ -90,16 +90,16 @@ func (d *blockInDoubt) cut(silo int) {
 	}
 }
 
-func (d *blockInDoubt) mend() {
+func (d *txnInDoubt) heal() {
 	for _, p := range d.cuts {
-		d.r.fabric.mend(p, false)
+		d.r.fabric.heal(p, false)
 	}
 	d.cuts = nil
 }
 
-// arrive commits another block of the same client. Before the cut, that shows that the client knows the leader and has a
+// arrive commits another transaction of the same client. Before the cut, that shows that the client knows the leader and has a
 // live connection to it. After the cut, it shows that the held bytes have arrived, because they were sent earlier.
-func (d *blockInDoubt) arrive() error {
+func (d *txnInDoubt) arrive() error {
 	o := &operation{Client: -1, Kind: register.Read, Key: string(bystanderKey(0)), Own: true}
 	if err := d.from.call(o, answerWithin); err != nil {
 		return fmt.Errorf("a block of client %d, which reaches all silos: %w", d.from.place, err)
@@ -107,8 +107,8 @@ func (d *blockInDoubt) arrive() error {
 	return nil
 }
 
-// ask asks what became of the block, which is aborted by that.
-func (d *blockInDoubt) ask() error {
+// ask asks for the outcome of the transaction, which aborts it.
+func (d *txnInDoubt) ask() error {
 	o := &operation{Client: -1, Kind: inquiry, Key: d.Key, Block: d.Block}
 	if err := d.by.call(o, askWithin); err != nil {
 		return fmt.Errorf("ask what became of block %v: %w", d.Block, err)
@@ -140,12 +140,12 @@ func (r *run) readAborted(ctx context.Context) error {
 
 	err = d.ask()
 	if err == nil {
-		// The register has been told that the block is submitted, and hears from nobody else than who has begun
-		// it what became of it.
+		// The register has been told that the transaction is submitted. Only the client that began the transaction would tell it
+		// the outcome.
 		err = d.by.call(&operation{Client: -1, Kind: register.Read, Key: d.Key}, answerWithin)
 	}
 
-	d.mend()
+	d.heal()
 	return errors.Join(err, d.arrive())
 }
 
@@ -165,7 +165,7 @@ func (r *run) askBeforeCommit(ctx context.Context) error {
 	}
 
 	err = d.ask()
-	d.mend()
+	d.heal()
 	err = errors.Join(err, d.arrive())
 	hold(ctx, time.Second) // for what has arrived to be done
 

@@ -19,9 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/search/chaos/internal/lists"
 )
 
-// This file exercises two optimisations of blocks in seeds. Colliders are callers whose transactions conflict, so that a
+// This file exercises two optimisations of transactions in seeds. Colliders are callers whose transactions conflict, so that a
 // silo switches to serial execution (the lane, in metrics and tunings). Raisers call a tally, to check that a turn with code
-// after its block does not end when the block is submitted. run.disturb starts both.
+// after its transaction does not end when the transaction is submitted. run.disturb starts both.
 
 const (
 	// colliders begin at the same moment. Each makes so many transactions, over the hottest list and one of its neighbours.
@@ -32,16 +32,16 @@ const (
 
 // Kinds of their operations.
 const (
-	collide register.Kind = "collide" // Steps over lists, in a block that a list begins without a plan
+	collide register.Kind = "collide" // Steps over lists, in a transaction that a list begins without a plan
 	raise   register.Kind = "raise"   // of a tally; Seen.Value is its answer
 )
 
 // placedIn reports whether a seed keeps lists, accounts and tallies with their ledgers.
 func (o *options) placedIn(seed uint64) bool { return o.placed || !o.paced && seed%2 == 0 }
 
-// siloTunings returns the tunings for the silos. With placed grains it lets a silo return to serial execution soon. The
-// other callers' blocks switch that off, and it would usually stay off for most of a seed. Only a build with the tag faults
-// can change tunings.
+// siloTunings returns the tunings for the silos. With placed grains it lets a silo return to serial execution soon. The other
+// callers' transactions switch that off, and it would usually stay off for most of a seed. Only a build with the tag faults can
+// change tunings.
 func (r *run) siloTunings() string {
 	if r.placed && faults.Compiled {
 		return "LaneBlocks=64 " + r.tunings
@@ -108,8 +108,8 @@ func (r *run) raiseUntil(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// earlyTurns checks that a tally has kept each turn to its end. A tally answers from the memory of one activation, and only after a
-// commit. So neither a move, nor a block in doubt, nor an old replica can cause a violation.
+// earlyTurns checks that a tally has kept each turn to its end. A tally answers from the memory of one activation, and only after
+// a commit. So neither a move, nor a transaction in doubt, nor an old replica can cause a violation.
 func earlyTurns(ops []*operation) (bad []violation) {
 	for _, o := range ops {
 		if o.Kind == raise && o.Outcome == done && o.Seen.Value != 0 && len(bad) < mostAnomalies {
@@ -148,7 +148,7 @@ func (s *member) hear(line []byte) {
 	}
 }
 
-// sumEarly requires that the check of turns had something to check, and that seeds with placed grains ran blocks serially.
+// sumEarly requires that the check of turns had something to check, and that seeds with placed grains ran transactions serially.
 func sumEarly(r *report.Report, o *options, results []*result) {
 	requireOfEach(r, "turns of the tally that were checked", results, o.share(shapesPerMinute), func(res *result) int { return res.Raised })
 	placed := slices.DeleteFunc(slices.Clone(results), func(res *result) bool { return !o.placedIn(res.Seed) })

@@ -40,7 +40,7 @@ const (
 	removeOfSet register.Kind = "remove"
 	count       register.Kind = "count"
 	transfer    register.Kind = "transfer"
-	inquiry     register.Kind = "outcome"  // of an atomic block whose fate was unknown
+	inquiry     register.Kind = "outcome"  // of a transaction that was in doubt
 	readSet     register.Kind = "read-set" // and see whether Item is there
 )
 
@@ -54,7 +54,7 @@ type operation struct {
 	Amount int64         `json:"amount,omitempty"` // of a transfer
 	Old    int64         `json:"old,omitempty"`    // of a compare-and-set
 	Item   int64         `json:"item,omitempty"`   // of a set
-	Own    bool          `json:"own,omitempty"`    // in a block that the client begins, and not the grain
+	Own    bool          `json:"own,omitempty"`    // in a transaction that the client begins, and not the grain
 	Steps  []lists.Step  `json:"steps,omitempty"`  // of a transaction over lists
 	Shape  shape         `json:"shape,omitempty"`  // of one in a rush
 	Did    []lists.Step  `json:"did,omitempty"`    // the same with what they have read, where that was answered
@@ -69,8 +69,8 @@ type operation struct {
 	Settled   settled `json:"settled,omitempty"`
 	SettledAt int64   `json:"settledAt,omitempty"`
 
-	// Block is what an inquiry asks about, and Result what it has heard. For another operation of a childClient,
-	// Block is the operation's own block, if the outcome of that block is unknown.
+	// Block is the transaction that an inquiry asks about, and Result is the answer. For any other operation of a childClient,
+	// Block is the operation's own transaction, if its outcome is unknown.
 	Block  txn.ID     `json:"block,omitzero"`
 	Result txn.Result `json:"result,omitempty"`
 }

@@ -19,10 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the clients in the parent process, and the callers: goroutines that make one random call after the other
-// until the load ends. Each call goes through load.call, which records it in the history. If the outcome of a block is
-// unknown, the caller asks for it afterwards. The probes at the end of the file find out which silo serves a bystander.
-// Probes have the client number -1, and do not count as load.
+// This file has the clients in the parent process, and the callers: goroutines that make one random call after the other until
+// the load ends. Each call goes through load.call, which records it in the history. If the outcome of a transaction is unknown,
+// the caller asks for it afterwards. The probes at the end of the file find out which silo serves a bystander. Probes have the
+// client number -1, and do not count as load.
 
 const (
 	// clients are nodes of their own; callers are goroutines of theirs.
@@ -50,7 +50,7 @@ const (
 	impatientWithin = 2 * time.Second
 	// probeWithin is that of calls that look for a grain's new home.
 	probeWithin = time.Second
-	// askWithin is that of questions about atomic blocks.
+	// askWithin is the time limit for a query about the outcome of a transaction.
 	askWithin = 5 * time.Second
 	// givenUp is how long after its deadline a call counts as unanswered.
 	givenUp = 10 * time.Second
@@ -80,8 +80,8 @@ type load struct {
 	// impatient callers are every second one, where it is set.
 	impatient bool
 	numbered  int // callers so far
-	// loose is read-locked by each write to a variable outside of a block. While a fault holds the write lock, callers
-	// skip such writes.
+	// loose is read-locked by each write to a variable outside of a transaction. While a fault holds the write lock, callers skip
+	// such writes.
 	loose sync.RWMutex
 }
 
@@ -262,7 +262,7 @@ func (l *load) call(c *cluster.Client, o *operation, within time.Duration) error
 	return err
 }
 
-// settle asks what became of an atomic block, a few times: silos may be away.
+// settle asks for the outcome of a transaction. It makes a few attempts, because silos may be down.
 func (c *caller) settle(o *operation, err error) {
 	id, ok := txn.IDOf(err)
 	if !ok {
@@ -272,13 +272,13 @@ func (c *caller) settle(o *operation, err error) {
 	for range 4 {
 		ask := &operation{Client: c.number, Kind: inquiry, Key: o.Key, Block: id}
 		if c.load.call(c.client, ask, askWithin) == nil {
-			c.load.history.settle(o, ask.Result) // it stays unknown if the silos have forgotten the block
+			c.load.history.settle(o, ask.Result) // it stays unknown if the silos have forgotten the transaction
 			return
 		}
 	}
 }
 
-// do does an operation, and finds out what became of a block.
+// do performs an operation, and finds out the outcome of a transaction that is in doubt.
 func (c *caller) do(o *operation) {
 	o.Client = c.number
 	err := c.load.call(c.client, o, c.patience)

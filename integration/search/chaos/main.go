@@ -221,7 +221,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	flags.Uint64Var(&o.seed, "seed", 1, "of faults and load; with --seeds, the first")
 	flags.IntVar(&o.seeds, "seeds", 1, "how many seeds to run")
 	flags.IntVar(&o.together, "together", together(), "how many clusters run at once, each with ports and directories of its own")
-	flags.BoolVar(&o.paced, "paced", false, fmt.Sprintf("pace the load of seeds to commit %d transactions in %v, and require that", pacedBlocks, pacedRun))
+	flags.BoolVar(&o.paced, "paced", false, fmt.Sprintf("pace the load of seeds to commit %d transactions in %v, and require that", pacedTxns, pacedRun))
 	flags.BoolVar(&o.follow, "follow", false, "let placement follow transactions (default: FixedPlacement, so that they span silos)")
 	flags.BoolVar(&o.placed, "placed", false, "keep lists, accounts and tallies with their ledgers in all seeds (default: in even seeds that are not paced)")
 	flags.DurationVar(&o.duration, "duration", wholeRun, "of the load of each seed, at least "+shortestRun.String())

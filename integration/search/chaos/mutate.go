@@ -257,18 +257,18 @@ func (r *run) delayRelay(ctx context.Context) error {
 		}
 	}
 
-	r.fabric.mend(pair{old, third}, false)
+	r.fabric.heal(pair{old, third}, false)
 	late.Wait()
 	hold(ctx, time.Second) // for what has arrived to be done
-	r.fabric.mend(pair{old, leader}, true)
-	r.fabric.mend(pair{leader, old}, true)
+	r.fabric.heal(pair{old, leader}, true)
+	r.fabric.heal(pair{leader, old}, true)
 	_, err = r.settled(ctx, spreadOver)
 
 	return err
 }
 
-// contendUntil lets blocks get in each other's way and, where a check is off, again until that is noticed: how often
-// they have to depends on the machine.
+// contendUntil runs conflicting transactions. If a safety check is off, it repeats that until a violation is noticed, because the
+// number of conflicts needed depends on the machine.
 func (r *run) contendUntil(ctx context.Context, lasts time.Duration, sets int, noticed func() bool) error {
 	const enough = 150 * time.Second // on a machine that has hardly any time for it
 	for begin := time.Now(); time.Since(begin) < enough; {
@@ -283,7 +283,7 @@ func (r *run) contendUntil(ctx context.Context, lasts time.Duration, sets int, n
 	return nil
 }
 
-// unmarked reports whether a set does not hold what the blocks that changed it have left.
+// unmarked reports whether a set does not hold what the transactions that changed it have left.
 func (r *run) unmarked(ctx context.Context) bool {
 	rest := &finalState{}
 	return r.load.readLists(ctx) == nil && rest.read(ctx, r.load) == nil && len(rest.checkMarks(r.history.ended())) > 0

@@ -15,9 +15,9 @@ import (
 
 // The bar of a paced load: so many seeds of that length, each with so many committed transactions over lists.
 const (
-	pacedSeeds  = 20
-	pacedRun    = 3 * time.Minute
-	pacedBlocks = 50_000
+	pacedSeeds = 20
+	pacedRun   = 3 * time.Minute
+	pacedTxns  = 50_000
 )
 
 const (
@@ -47,14 +47,14 @@ func newPace(lasts time.Duration) *pace {
 	return &pace{lasts: lasts, turns: make(chan struct{}, pacedCallers)}
 }
 
-// blocksIn is how many transactions a seed of some length has to commit.
-func blocksIn(d time.Duration) float64 {
-	return math.Floor(pacedBlocks * d.Seconds() / pacedRun.Seconds())
+// txnsIn is how many transactions a seed of some length has to commit.
+func txnsIn(d time.Duration) float64 {
+	return math.Floor(pacedTxns * d.Seconds() / pacedRun.Seconds())
 }
 
 // rate is how many transactions begin in a second: an even share of the goal, and more while the load is behind.
 func (p *pace) rate(passed time.Duration, committed int64) float64 {
-	even := margin * blocksIn(p.lasts) / p.lasts.Seconds()
+	even := margin * txnsIn(p.lasts) / p.lasts.Seconds()
 	behind := max(even*passed.Seconds()-float64(committed), 0)
 	return min(even+behind/catchUp.Seconds(), 3*even)
 }
@@ -118,7 +118,7 @@ func (c *caller) runPaced() {
 	}
 }
 
-// sumPaced ends the table with the bar. Only transactions over lists count as blocks, and only within the planned duration.
+// sumPaced ends the table with the bar. Only transactions over lists count, and only within the planned duration.
 func sumPaced(r *report.Report, o *options, results []*result) {
 	anomalies := 0
 	amid := 0
@@ -135,6 +135,6 @@ func sumPaced(r *report.Report, o *options, results []*result) {
 
 	r.Figure("blocks that committed while a fault lasted", float64(amid))
 	r.Require("anomalies", float64(anomalies), "0", anomalies == 0 && len(results) > 0)
-	requireOfEach(r, "committed blocks", results, blocksIn(o.duration), func(res *result) int { return res.InTime })
+	requireOfEach(r, "committed blocks", results, txnsIn(o.duration), func(res *result) int { return res.InTime })
 	r.AtLeast(fmt.Sprintf("seeds of %.0f minutes", pacedRun.Minutes()), float64(long), pacedSeeds)
 }

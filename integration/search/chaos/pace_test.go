@@ -26,16 +26,16 @@ func TestThePaceMakesUpForFaults(t *testing.T) {
 			}
 		}
 
-		require.InDelta(t, 1.14*pacedBlocks, committed, 0.09*pacedBlocks, "seed %d", seed)
+		require.InDelta(t, 1.14*pacedTxns, committed, 0.09*pacedTxns, "seed %d", seed)
 	}
 }
 
 func TestThePacedBar(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		seeds, blocks, violations int
-		lasts                     time.Duration
-		ok                        []bool
+		seeds, transactions, violations int
+		lasts                           time.Duration
+		ok                              []bool
 	}{
 		{20, 50_000, 0, pacedRun, []bool{true, true, true}},
 		{20, 50_000, 1, pacedRun, []bool{false, true, true}},
@@ -44,7 +44,7 @@ func TestThePacedBar(t *testing.T) {
 		{20, 50_000, 0, wholeRun, []bool{true, true, false}},
 	} {
 		results := slices.Repeat([]*result{{InTime: 60_000}}, c.seeds)
-		results[3] = &result{InTime: c.blocks, Violations: make([]violation, c.violations)}
+		results[3] = &result{InTime: c.transactions, Violations: make([]violation, c.violations)}
 		r := &report.Report{}
 		sumPaced(r, &options{duration: c.lasts}, results)
 

@@ -28,7 +28,7 @@ func perform(ctx context.Context, c *cluster.Client, o *operation) (seen registe
 	return txn.AtomicValue(ctx, c, func(ctx context.Context) (register.Seen, error) { return act(ctx, c, o) })
 }
 
-// act does it in the block of ctx, if it has one.
+// act performs an operation, in the transaction of ctx if there is one.
 func act(ctx context.Context, c *cluster.Client, o *operation) (seen register.Seen, err error) {
 	switch o.Kind {
 	case register.Read, register.Write, register.CompareAndSet, register.Touch, register.Relay:

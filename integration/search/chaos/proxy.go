@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// This file has the TCP proxies between the processes; names.go makes the processes dial them. Faults act on one direction:
-// cut holds its bytes back until mend, slow delays them, and shut refuses connections. Each connection is a relay, with one
-// pump for each direction.
+// This file has the TCP proxies between the processes; names.go makes the processes dial them. Faults act on one direction: cut
+// holds its bytes back until heal, slow delays them, and shut refuses connections. Each connection is a relay, with one pump for
+// each direction.
 
 // pair names a direction: what from sends to to, on whichever of their connections, whoever dialled it.
 type pair struct {
@@ -118,9 +118,9 @@ func (f *fabric) cut(p pair) {
 	}
 }
 
-// mend lets a direction pass again. What was held arrives late, as it does where TCP has sent it again;
-// or never, where lose is said: then the connections between the two are broken.
-func (f *fabric) mend(p pair, lose bool) {
+// heal lets traffic pass in one direction again. The held bytes arrive late, as after a TCP retransmission. If lose is set, they
+// never arrive, and the connections between the two processes are broken.
+func (f *fabric) heal(p pair, lose bool) {
 	if lose {
 		f.lose(p)
 	}
@@ -225,7 +225,7 @@ func (f *fabric) serve(l net.Listener, from, to int, addr string) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
-			return // closed: what is accepted fails for no other reason that another try would mend
+			return // the listener is closed; a retry would not fix any other error of Accept
 		}
 		f.tasks.Go(func() { f.relay(conn, from, to, addr) })
 	}

@@ -95,7 +95,7 @@ func TestProxyCutsOneDirection(t *testing.T) {
 	silent(t, two)
 	say(t, two, "back")
 	hear(t, one, "back")
-	f.mend(pair{1, 2}, false)
+	f.heal(pair{1, 2}, false)
 	hear(t, two, "held")
 
 	f.cut(pair{2, 1})
@@ -103,7 +103,7 @@ func TestProxyCutsOneDirection(t *testing.T) {
 	silent(t, one)
 	say(t, one, "requests")
 	hear(t, two, "requests")
-	f.mend(pair{2, 1}, false)
+	f.heal(pair{2, 1}, false)
 	hear(t, one, "answers")
 }
 
@@ -114,7 +114,7 @@ func TestProxyLosesWhatACutHeld(t *testing.T) {
 	f.cut(pair{1, 2})
 	say(t, one, "lost")
 	silent(t, two)
-	f.mend(pair{1, 2}, true)
+	f.heal(pair{1, 2}, true)
 
 	for _, c := range []net.Conn{one, two} {
 		_, err := c.Read(make([]byte, 1))
@@ -131,7 +131,7 @@ func TestNobodyConnectsThroughACut(t *testing.T) {
 		c, err := net.Dial("tcp", one.RemoteAddr().String())
 		require.NoError(t, err) // the proxy's kernel accepts; nobody else has heard of it
 		silent(t, c)
-		f.mend(p, true)
+		f.heal(p, true)
 		require.NoError(t, c.SetReadDeadline(time.Now().Add(20*time.Second)))
 
 		_, err = c.Read(make([]byte, 1))

@@ -114,8 +114,8 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 	return err
 }
 
-// onceReplicated pauses the writes at the level One, waits until all replicas have the earlier ones, and calls end. Such a
-// write is only promised to be on one disk, and this silo will lose its disk. Blocks and saves go on meanwhile, because they
+// onceReplicated pauses the writes at the level One, waits until all replicas have the earlier ones, and calls end. Such a write
+// is only promised to be on one disk, and this silo will lose its disk. Transactions and saves go on meanwhile, because they
 // promise more.
 func (r *run) onceReplicated(ctx context.Context, end func() error) error {
 	r.load.loose.Lock()

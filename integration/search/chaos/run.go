@@ -71,7 +71,7 @@ func (r *result) worthKeeping() bool {
 	return len(r.Missed) > 0
 }
 
-// run is one cluster, from its founding to its end, and what is done with it.
+// run is one cluster, from its bootstrap to its end, and what is done with it.
 type run struct {
 	name     string // for people
 	seed     uint64
@@ -80,7 +80,7 @@ type run struct {
 	tunings  string        // for tuning.Set
 	balances bool          // slots move by load
 	ledgers  int           // silo.Config.Ledgers; 0: one
-	spare    int           // silos beyond the three founders
+	spare    int           // silos beyond the three bootstrap silos
 	joined   int           // of those, the ones that run from the beginning
 	zones    []string      // of the silos, in their order; nil: they have none
 	places   int           // how many child clients the fabric has room for
@@ -190,7 +190,7 @@ func (r *run) check(ctx context.Context) error {
 		r.violate(found(checkConvergence, "what is there cannot be read after everything was mended: %v", err))
 	} else {
 		if unread != nil {
-			rest.marked = nil // only the final lists say which block was the last to change these sets
+			rest.marked = nil // only the final lists say which transaction was the last to change these sets
 		}
 		r.violate(rest.check(r.ops, r.running())...)
 	}
@@ -361,7 +361,7 @@ func (r *run) close() (errs []error) {
 	return errs
 }
 
-// underLoad does f while callers call, and sees that all founders run when it is over.
+// underLoad does f while callers call, and makes sure that all bootstrap silos are running when it is over.
 func (r *run) underLoad(ctx context.Context, f func(context.Context) error) error {
 	r.began = time.Now()
 	r.load.begin(r.seed)
@@ -454,7 +454,7 @@ func (r *run) leader(ctx context.Context) (int, error) {
 	return r.leaderOf(ctx, func(report *cluster.Report) string { return report.Leader })
 }
 
-// eitherLeader asks who leads one of the two logs: that of the views, or, every second time, that of blocks.
+// eitherLeader asks which silo leads one of the two logs. It alternates between the membership log and the ledger.
 func (r *run) eitherLeader(ctx context.Context) (int, error) {
 	if r.asked.Add(1)%2 == 1 {
 		return r.leader(ctx)
@@ -462,7 +462,7 @@ func (r *run) eitherLeader(ctx context.Context) (int, error) {
 	return r.ledgerLeader(ctx)
 }
 
-// ledgerLeader asks the silos who leads the log of blocks.
+// ledgerLeader asks the silos which of them leads the ledger.
 func (r *run) ledgerLeader(ctx context.Context) (int, error) {
 	return r.leaderOf(ctx, func(report *cluster.Report) string { return report.LedgerLeader })
 }

@@ -101,7 +101,7 @@ func serial(ops []*operation) (bad []violation) {
 	return bad
 }
 
-// checkMarks compares sets that blocks have changed with what the blocks did, in the order in which they have
+// checkMarks compares sets that transactions have changed with what the transactions did, in the order in which they have
 // committed: that of the list to which each of them has appended.
 func (r *finalState) checkMarks(ops []*operation) (bad []violation) {
 	byElement := map[int64]*operation{}

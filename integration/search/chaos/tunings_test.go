@@ -38,7 +38,7 @@ func TestHistoriesWithOtherTunings(t *testing.T) {
 func checkInMemory(t *testing.T, ledgers int) {
 	c := graintest.StartWith(t, graintest.Config{Silos: silos, Grains: hosted(nil, false), Ledgers: ledgers})
 	for i := range silos * silos {
-		c.Delay(i/silos, i%silos, time.Millisecond) // so that blocks overlap
+		c.Delay(i/silos, i%silos, time.Millisecond) // so that transactions overlap
 	}
 
 	l := &load{history: newHistory(), stop: make(chan struct{}), clients: slices.Repeat([]*cluster.Client{c.Client}, clients)}

@@ -21,8 +21,8 @@ import (
 const (
 	// walkersPerClient make transactions over lists.
 	walkersPerClient = 4
-	// walked is how many lists there are at a time, the first of which are hot; marked how many sets that blocks
-	// change. Once so much was appended to a list, a new one takes its place: each update sends all of it.
+	// walked is how many lists there are at a time, the first of which are hot; marked how many sets that transactions change.
+	// Once so much was appended to a list, a new one takes its place: each update sends all of it.
 	walked, hot, marked = 12, 3, 3
 	fullList            = 40
 	// cold is how many further lists there are, on which transactions rarely meet.
@@ -122,7 +122,7 @@ func (w *walks) draw(r *rand.Rand) *operation {
 	return o
 }
 
-// mark changes a set in a block.
+// mark changes a set in a transaction.
 func (c *caller) mark() {
 	key := c.load.walks.key(walked+c.random.IntN(marked), 1)
 	o := &operation{
@@ -146,7 +146,7 @@ func (o *operation) elements() {
 	}
 }
 
-// step does the steps of a transaction, in the block of ctx if that is the client's own.
+// step does the steps of a transaction, in the transaction of ctx if the client has begun one.
 func step(ctx context.Context, c *cluster.Client, o *operation) (did []lists.Step, err error) {
 	if !o.Own && o.Kind != collide && o.ID%2 == 0 {
 		return lists.GetList(c, o.Steps[0].Key).WalkPlanned(ctx, o.Steps)
@@ -197,12 +197,12 @@ func transact(ctx context.Context, c *cluster.Client, o *operation) error {
 		return nil, err
 	}
 
-	block := txn.AtomicValue[[]lists.Step]
+	runTxn := txn.AtomicValue[[]lists.Step]
 	if !slices.ContainsFunc(o.Steps, func(s lists.Step) bool { return s.Append != 0 }) && o.ID%4 != 0 {
-		block = txn.ReadAtomic
+		runTxn = txn.ReadAtomic
 	}
 
-	_, err := block(ctx, c, steps)
+	_, err := runTxn(ctx, c, steps)
 	if err == nil || errors.Is(err, lists.ErrDeclined) {
 		o.Did = did
 	}

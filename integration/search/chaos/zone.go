@@ -24,7 +24,7 @@ import (
 
 const spreadWithin = 10 * time.Second
 
-// In both clusters two of the three founders share a zone. Without a spreading by zones, that zone would have most votes.
+// In both clusters two of the three bootstrap silos share a zone. Without a spreading by zones, that zone would have most votes.
 var (
 	fourSilos = []string{"a", "a", "b", "c"}
 	sixSilos  = []string{"a", "a", "b", "b", "c", "c"}

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// account is a grain that takes part in blocks.
+// account is a grain that takes part in transactions.
 type account struct {
 	*bank
 	env       *env
@@ -143,5 +143,5 @@ func (a *account) tell(kind string, attempt commit.Attempt) {
 
 // coordinatorOf stands for the address that real calls carry.
 func coordinatorOf(a commit.Attempt, all []*payer) machine.NodeID {
-	return all[slices.IndexFunc(all, func(p *payer) bool { return p.block != nil && p.block.Attempt().ID == a.ID })].env.ID()
+	return all[slices.IndexFunc(all, func(p *payer) bool { return p.tx != nil && p.tx.Attempt().ID == a.ID })].env.ID()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// payer coordinates one block, which moves an amount and adds it to the variable as an element.
+// payer coordinates one transaction, which moves an amount and adds it to the variable as an element.
 type payer struct {
 	*bank
 	env    *env
@@ -18,7 +18,7 @@ type payer struct {
 	way    []machine.NodeID // from, to
 	amount int
 
-	block   *commit.Block
+	tx      *commit.Block
 	called  int // accounts that this attempt has called
 	request int // the last to the ledger
 	waits   func(commit.Result)
@@ -42,7 +42,7 @@ func (p *payer) submit(kind string, c commit.Command, got func(commit.Result), l
 
 func (p *payer) register() {
 	p.submit("register", commit.Register{}, func(r commit.Result) {
-		p.block = commit.NewBlock(commit.ID{Client: r.Client, Seq: 1}, commit.Timestamp{Time: int64(p.env.Now()), Client: r.Client, Seq: 1})
+		p.tx = commit.NewBlock(commit.ID{Client: r.Client, Seq: 1}, commit.Timestamp{Time: int64(p.env.Now()), Client: r.Client, Seq: 1})
 		p.next()
 	}, p.register)
 }
@@ -57,25 +57,25 @@ func (p *payer) next() {
 	to := p.way[p.called]
 	amount := p.amount * (2*p.called - 1)
 	p.called++
-	attempt := p.block.Attempt()
+	attempt := p.tx.Attempt()
 	called := p.called
-	p.post(to, packet{"call", call{p.block.Holder(), amount}})
+	p.post(to, packet{"call", call{p.tx.Holder(), amount}})
 
 	p.env.After(3*patience, func() {
 		if p.runs(attempt) && p.called == called {
-			_ = p.block.Doom(errors.New("the fate of a call is unknown"))
-			p.act(p.block.Abandon(nil))
+			_ = p.tx.Doom(errors.New("the fate of a call is unknown"))
+			p.act(p.tx.Abandon(nil))
 		}
 	})
 }
 
 func (p *payer) runs(a commit.Attempt) bool {
-	return p.block.Attempt() == a && p.block.Phase() == commit.Running
+	return p.tx.Attempt() == a && p.tx.Phase() == commit.Running
 }
 
 func (p *payer) decide() {
-	p.block.Operate(commit.Operation{Variable: variable, Op: bits(p.amount).delta()})
-	d, err := p.block.Submit(nil, false)
+	p.tx.Operate(commit.Operation{Variable: variable, Op: bits(p.amount).delta()})
+	d, err := p.tx.Submit(nil, false)
 	must(err)
 	p.submit("decision", d, p.resolved, p.lost)
 
@@ -84,14 +84,14 @@ func (p *payer) decide() {
 	}
 }
 
-func (p *payer) resolved(r commit.Result) { p.act(p.block.Resolved(r)) }
+func (p *payer) resolved(r commit.Result) { p.act(p.tx.Resolved(r)) }
 
 func (p *payer) lost() {
 	if p.timeoutAborts {
-		p.act(p.block.Abandon(errors.New("no answer")))
+		p.act(p.tx.Abandon(errors.New("no answer")))
 		return
 	}
-	p.act(p.block.Lost())
+	p.act(p.tx.Lost())
 }
 
 func (p *payer) act(v commit.Verdict) {
@@ -102,13 +102,13 @@ func (p *payer) act(v commit.Verdict) {
 
 	for _, to := range p.way[:p.called] {
 		stale := slices.ContainsFunc(v.Stale, func(r commit.Read) bool { return r.Key == stateOf(to) })
-		p.post(to, packet{"finished", notice{p.block.Attempt(), v.Committed, stale}})
+		p.post(to, packet{"finished", notice{p.tx.Attempt(), v.Committed, stale}})
 	}
 
 	switch v.Action {
 	case commit.Again:
 		p.env.After(time.Duration(1+p.env.Rand().IntN(20))*time.Millisecond, func() {
-			p.block.Retry()
+			p.tx.Retry()
 			p.called = 0
 			p.next()
 		})
@@ -136,17 +136,17 @@ func (p *payer) receive(from machine.NodeID, in packet) {
 		}
 	case reply:
 		if p.runs(m.attempt) {
-			must(p.block.Merge(m.record))
+			must(p.tx.Merge(m.record))
 			p.next()
 		}
 	case notice:
-		switch current := m.attempt == p.block.Attempt(); {
-		case !current || p.block.Phase() == commit.Ended:
+		switch current := m.attempt == p.tx.Attempt(); {
+		case !current || p.tx.Phase() == commit.Ended:
 			p.post(from, packet{"finished", notice{attempt: m.attempt, committed: current && p.told == "committed"}})
-		case p.block.Phase() != commit.Running:
+		case p.tx.Phase() != commit.Running:
 			p.post(from, packet{"submitted", m})
-		case in.kind == "wound" && p.block.Wound(m.attempt):
-			p.act(p.block.Abandon(nil))
+		case in.kind == "wound" && p.tx.Wound(m.attempt):
+			p.act(p.tx.Abandon(nil))
 		}
 	}
 }

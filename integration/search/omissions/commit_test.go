@@ -117,7 +117,7 @@ func (b *bank) balance(account machine.NodeID) int {
 	return n
 }
 
-// transfer runs both blocks. Each must commit once, its coordinator must know, and no lock may stay.
+// transfer runs both transactions. Each must commit once, its coordinator must know, and no lock may stay.
 func (b *bank) transfer() error {
 	for _, p := range b.payers {
 		p.register()

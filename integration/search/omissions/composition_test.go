@@ -15,11 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/replica"
 )
 
-// composition runs the bank over an overlay, which carries all messages. What its blocks add to the variable spreads from
+// composition runs the bank over an overlay, which carries all messages. What its transactions add to the variable spreads from
 // the ledger's replica, along the overlay's links. Each coordinator broadcasts that it has committed.
 type composition struct {
 	membership overlay.Membership
-	dies       bool          // the sixth node, as the blocks begin
+	dies       bool          // the sixth node, as the transactions begin
 	retry      time.Duration // of replicas; a long one is a planted fault
 }
 

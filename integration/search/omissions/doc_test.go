@@ -1,5 +1,5 @@
-// Package omissions runs the search of package omit on the overlay, on the synchronisation of replicas, on the commit
-// of atomic blocks, and on the three together. It has only tests.
+// Package omissions runs the search of package omit on the overlay, on the synchronisation of replicas, on the commit of
+// transactions, and on the three together. It has only tests.
 //
 //	go test ./integration/search/omissions                      # the short form
 //	go test ./integration/search/omissions -v -long -timeout 1h # more seeds, larger sets, and the wide search

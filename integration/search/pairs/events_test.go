@@ -153,8 +153,8 @@ func (w *world) restore(key string) {
 	time.Sleep(slack / 3) // what was due since the backup happens now
 }
 
-// importAnew copies the states of a person to a new key.
-func (w *world) importAnew(key string) {
+// importToNewKey copies the states of a person to a new key.
+func (w *world) importToNewKey(key string) {
 	d := w.data()
 	to := w.newPerson()
 	var all []cluster.Record

@@ -37,7 +37,7 @@ type world struct {
 
 // events may concern one person more than the others.
 var events = map[string]func(w *world, key string){
-	"migrate": (*world).migrate, "roll back": (*world).rollBack, "restore": (*world).restore, "import": (*world).importAnew,
+	"migrate": (*world).migrate, "roll back": (*world).rollBack, "restore": (*world).restore, "import": (*world).importToNewKey,
 	"delete": (*world).remove, "erase": (*world).erase, "move by load": (*world).moveByLoad, "crash": (*world).crash,
 }
 

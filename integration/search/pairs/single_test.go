@@ -88,7 +88,7 @@ func TestDenialsKeepTheirCauseAndGoWithAnErasure(t *testing.T) {
 		ctx := t.Context()
 		d := c.Device(principal)
 		d.Disconnect()
-		require.NoError(t, club.Tags.At(d, "first").Add(ctx, "a")) // so that a hand-in ends between two changes of one variable
+		require.NoError(t, club.Tags.At(d, "first").Add(ctx, "a")) // so that a push ends between two changes of one variable
 
 		for key := range 3000 {
 			tags := club.Tags.At(d, fmt.Sprint(key))

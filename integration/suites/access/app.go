@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// A "door" is an endpoint by which a session reaches a silo. This file is the application behind those endpoints. It has a
-// variable, a view, a stream, presence, grains, an observer and a saga, so that the tests can try each kind of request.
+// This file is the application behind the entry points through which a session reaches a silo. It has a variable, a view, a
+// stream, presence, grains, an observer and a saga, so that the tests can try each kind of request.
 
 //go:generate go tool grainc .
 

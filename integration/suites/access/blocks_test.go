@@ -21,7 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-func guessInBlock(ctx context.Context, c grains.Caller, key string) error {
+func guessInTxn(ctx context.Context, c grains.Caller, key string) error {
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
 		_, err := GetLock(c, key).Guess(ctx, 1)
 		return err
@@ -33,7 +33,7 @@ func TestTheSiloEndsASlowBlock(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := graintest.Start(t, 3, Grains())
 			ctx := t.Context()
-			bob := must(open(t, new(logins).door(c.Silo(0), config), "bob", edge.Config{}).Online(ctx))
+			bob := must(open(t, new(logins).handler(c.Silo(0), config), "bob", edge.Config{}).Online(ctx))
 			long, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
 
@@ -59,12 +59,12 @@ func TestTheSiloEndsASlowBlock(t *testing.T) {
 			assert.ErrorIs(t, err, txn.ErrAborted)
 			assert.ErrorContains(t, err, "BlockTime")
 			assert.EqualValues(t, 1, must(GetLock(c, "gate").Wrong(ctx)))
-			assert.NoError(t, guessInBlock(ctx, bob, "gate"), "its next block has its own time")
+			assert.NoError(t, guessInTxn(ctx, bob, "gate"), "its next block has its own time")
 		})
 	}
 }
 
-// Bob begins a block four times a second. Each takes the gate, and keeps it for as long as it can.
+// Bob begins a transaction four times per second. Each takes the gate, and keeps it for as long as it can.
 func TestSlowBlocksKeepNobodyFromAGrain(t *testing.T) {
 	const most, soon = 10 * time.Second, 100 * time.Millisecond
 	for name, use := range map[string]func(context.Context, grains.Caller) error{
@@ -72,10 +72,10 @@ func TestSlowBlocksKeepNobodyFromAGrain(t *testing.T) {
 			_, err := GetLock(c, "gate").Guess(ctx, 1)
 			return err
 		},
-		"a block": func(ctx context.Context, c grains.Caller) error { return guessInBlock(ctx, c, "gate") },
+		"a block": func(ctx context.Context, c grains.Caller) error { return guessInTxn(ctx, c, "gate") },
 		"a block with another lock": func(ctx context.Context, c grains.Caller) error {
 			return txn.Atomic(ctx, c, func(ctx context.Context) error {
-				return errors.Join(guessInBlock(ctx, c, "alice"), guessInBlock(ctx, c, "gate"))
+				return errors.Join(guessInTxn(ctx, c, "alice"), guessInTxn(ctx, c, "gate"))
 			})
 		},
 	} {
@@ -84,18 +84,18 @@ func TestSlowBlocksKeepNobodyFromAGrain(t *testing.T) {
 				c := graintest.Start(t, 3, Grains())
 				ctx, cancel := context.WithCancel(t.Context())
 				online := func(at int, name string) grains.Caller {
-					return must(open(t, new(logins).door(c.Silo(at), silo.EdgeConfig{}), name, edge.Config{}).Online(ctx))
+					return must(open(t, new(logins).handler(c.Silo(at), silo.EdgeConfig{}), name, edge.Config{}).Online(ctx))
 				}
 				bob, alice := online(0, "bob"), online(1, "alice")
-				var blocks sync.WaitGroup
-				defer blocks.Wait()
+				var transactions sync.WaitGroup
+				defer transactions.Wait()
 				defer cancel()
 
-				blocks.Go(func() {
+				transactions.Go(func() {
 					for ; ctx.Err() == nil; time.Sleep(time.Second / 4) {
-						blocks.Go(func() {
+						transactions.Go(func() {
 							_ = txn.Atomic(ctx, bob, func(ctx context.Context) error {
-								if guessInBlock(ctx, bob, "gate") == nil {
+								if guessInTxn(ctx, bob, "gate") == nil {
 									<-ctx.Done()
 								}
 								return errNo
@@ -143,15 +143,15 @@ func TestADebtPasses(t *testing.T) {
 		ctx := t.Context()
 		bob := must(c.Device("bob").Online(ctx))
 
-		// waited returns how long a call waits that comes in the middle of a slow block.
+		// waited returns how long a call waits that comes in the middle of a slow transaction.
 		waited := func(length time.Duration) time.Duration {
-			var block sync.WaitGroup
-			defer block.Wait()
+			var transaction sync.WaitGroup
+			defer transaction.Wait()
 
-			block.Go(func() {
+			transaction.Go(func() {
 				assert.NoError(t, txn.Atomic(ctx, bob, func(ctx context.Context) error {
 					defer time.Sleep(length)
-					return guessInBlock(ctx, bob, "gate")
+					return guessInTxn(ctx, bob, "gate")
 				}))
 			})
 
@@ -181,7 +181,7 @@ func TestManyBlocksThatWaitOweLessThanTheirHolder(t *testing.T) {
 			all.Go(func() {
 				assert.NoError(t, txn.Atomic(ctx, bob, func(ctx context.Context) error {
 					defer time.Sleep(length)
-					return guessInBlock(ctx, bob, "gate")
+					return guessInTxn(ctx, bob, "gate")
 				}))
 			})
 
@@ -192,10 +192,10 @@ func TestManyBlocksThatWaitOweLessThanTheirHolder(t *testing.T) {
 		for i := range 10 {
 			all.Go(func() {
 				assert.NoError(t, txn.Atomic(ctx, shop, func(ctx context.Context) error {
-					if err := guessInBlock(ctx, shop, fmt.Sprint("door ", i)); err != nil {
+					if err := guessInTxn(ctx, shop, fmt.Sprint("door ", i)); err != nil {
 						return err
 					}
-					return guessInBlock(ctx, shop, "gate")
+					return guessInTxn(ctx, shop, "gate")
 				}))
 			})
 		}
@@ -203,7 +203,7 @@ func TestManyBlocksThatWaitOweLessThanTheirHolder(t *testing.T) {
 		all.Wait()
 		hold(3 * time.Second)
 		began := time.Now()
-		require.NoError(t, guessInBlock(ctx, shop, "gate"))
+		require.NoError(t, guessInTxn(ctx, shop, "gate"))
 		assert.Less(t, time.Since(began), time.Second)
 
 		all.Wait()
@@ -252,7 +252,7 @@ func TestABlockIsRefusedBeforeTheCall(t *testing.T) {
 				assert.Zero(t, ran.Load(), "calls that have run")
 
 				assert.False(t, must(GetLock(bob, "gate 0").Guess(ctx, 1)), "outside a block")
-				require.NoError(t, guessInBlock(ctx, bob, "bob"))
+				require.NoError(t, guessInTxn(ctx, bob, "bob"))
 				assert.EqualValues(t, 1, must(GetLock(bob, "bob").Wrong(ctx)))
 			})
 		})
@@ -264,7 +264,7 @@ func TestABlockGetsNoResultThatItMayNotCommit(t *testing.T) {
 		var guesses atomic.Int64
 		c := graintest.StartWith(t, graintest.Config{
 			Silos: 3, Grains: Grains(),
-			// Everybody may call all locks. Blocks may change only the own one, and no variable.
+			// Everybody may call all locks. Transactions may change only the caller's own lock, and no variable.
 			Authorize: func(_ context.Context, c grains.Call) error {
 				if c.Method == "" && c.Grain.Key() != c.Principal {
 					return errNo
@@ -372,7 +372,7 @@ func TestAHandlerForbidsBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 1, Grains())
 		ctx := t.Context()
-		bob := must(open(t, new(logins).door(c.Silo(0), silo.EdgeConfig{NoBlocks: true}), "bob", edge.Config{}).Online(ctx))
+		bob := must(open(t, new(logins).handler(c.Silo(0), silo.EdgeConfig{NoBlocks: true}), "bob", edge.Config{}).Online(ctx))
 		err := txn.Atomic(ctx, bob, func(context.Context) error {
 			t.Error("the function runs")
 			return nil
@@ -380,6 +380,6 @@ func TestAHandlerForbidsBlocks(t *testing.T) {
 		assert.ErrorIs(t, err, grains.ErrDenied)
 		assert.ErrorIs(t, err, txn.ErrAborted)
 		assert.False(t, must(GetLock(bob, "gate").Guess(ctx, 1)), "a grain begins its own")
-		assert.NoError(t, guessInBlock(ctx, must(c.Device("alice").Online(ctx)), "gate"), "at another handler")
+		assert.NoError(t, guessInTxn(ctx, must(c.Device("alice").Online(ctx)), "gate"), "at another handler")
 	})
 }

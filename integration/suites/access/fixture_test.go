@@ -45,8 +45,8 @@ func (l *logins) who(r *http.Request) (string, error) {
 	return principal, nil
 }
 
-// door returns a handler of a silo that admits the logins.
-func (l *logins) door(s *silo.Silo, c silo.EdgeConfig) *gateway.Handler {
+// handler returns a silo's handler for sessions, which admits the logins.
+func (l *logins) handler(s *silo.Silo, c silo.EdgeConfig) *gateway.Handler {
 	return s.Edges(l.who, c).(*gateway.Handler)
 }
 

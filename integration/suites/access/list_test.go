@@ -38,7 +38,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What guards a door.
+// The ways in which an entry point can be guarded.
 const (
 	authorize     = "Authorize"
 	authorizeRead = "AuthorizeRead"
@@ -72,7 +72,7 @@ var requests = map[string]string{
 	"protocol.Validate":      authorizeRead,
 	"protocol.Keys":          authorizeRead,
 	"protocol.Register":      own,
-	"protocol.Outcome":       own, // or a block that a silo has begun
+	"protocol.Outcome":       own, // or a transaction that a silo has begun
 	"protocol.End":           own,
 	"protocol.Observe":       own,
 	"protocol.Forget":        own,
@@ -145,13 +145,13 @@ func constants(t *testing.T, dir, typ string) (names []string) {
 		require.NoError(t, err)
 
 		for _, d := range file.Decls {
-			block, ok := d.(*ast.GenDecl)
-			if !ok || block.Tok != token.CONST {
+			decl, ok := d.(*ast.GenDecl)
+			if !ok || decl.Tok != token.CONST {
 				continue
 			}
 
 			is := false
-			for _, spec := range block.Specs {
+			for _, spec := range decl.Specs {
 				v := spec.(*ast.ValueSpec)
 				if len(v.Values) > 0 { // or else it repeats the one before
 					is = fmt.Sprint(v.Type) == typ
@@ -296,7 +296,7 @@ func TestEachRequestIsGuarded(t *testing.T) {
 			"protocol.Keys":          request(session.ServiceVariables, protocol.Request{Op: protocol.Keys, To: items}),
 			"exchange.Open":          view(exchange.Open),
 			"exchange.Page":          view(exchange.Page),
-			"session.ServiceAtomic":  func() error { return guessInBlock(ctx, must(d.Online(ctx)), "bob") },
+			"session.ServiceAtomic":  func() error { return guessInTxn(ctx, must(d.Online(ctx)), "bob") },
 			"device.Fetch":           func() error { return d.Hold(ctx, Items.At(d, "held")) },
 			"session.ServiceFriends": func() error {
 				f := c.DeviceWith("bob", edge.Config{Friends: friends.Enable(friends.Config{})})

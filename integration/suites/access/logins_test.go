@@ -41,7 +41,7 @@ func TestAHandlerChoosesItsPrincipals(t *testing.T) {
 			{silo.EdgeConfig{Reserved: []string{"shop"}}, "shop", refused},
 			{silo.EdgeConfig{Reserved: []string{"shop"}}, "alice", "alice"},
 		} {
-			conn := new(logins).door(s, c.config).Pipe()
+			conn := new(logins).handler(s, c.config).Pipe()
 			w, err := session.Greet(t.Context(), conn, session.Hello{Token: c.token})
 			_ = conn.Close()
 
@@ -53,7 +53,7 @@ func TestAHandlerChoosesItsPrincipals(t *testing.T) {
 			assert.Equal(t, c.want, w.Principal, "%q with %+v", c.token, c.config)
 		}
 
-		prefixed := bare(t, new(logins).door(s, silo.EdgeConfig{Prefix: "user:", Every: time.Second}).Pipe(), "alice")
+		prefixed := bare(t, new(logins).handler(s, silo.EdgeConfig{Prefix: "user:", Every: time.Second}).Pipe(), "alice")
 		prefixed.Handle(session.ServiceToken, func(context.Context, []byte) ([]byte, error) { return []byte("alice"), nil })
 		time.Sleep(3 * time.Second)
 		assert.NoError(t, context.Cause(prefixed.Context()), "when it is asked again")
@@ -210,7 +210,7 @@ func TestTicketsEndOnAllSilos(t *testing.T) {
 		ctx := t.Context()
 		var l logins
 		ticket := func(at int, token string, config silo.EdgeConfig) (*session.Session, *peering.Ticket) {
-			s := bare(t, l.door(c.Silo(at), config).Pipe(), token)
+			s := bare(t, l.handler(c.Silo(at), config).Pipe(), token)
 			s.Handle(session.ServiceToken, func(context.Context, []byte) ([]byte, error) { return []byte(token), nil })
 			return s, must(peering.DecodeTicket(must(s.Request(ctx, session.ServiceTicket, session.Control, nil)))) // as earlier releases ask
 		}
@@ -294,7 +294,7 @@ func TestALostDeviceIsNoPeerAnyMore(t *testing.T) {
 				config.Every = 100 * time.Millisecond
 			}
 
-			h := l.door(s, config)
+			h := l.handler(s, config)
 			addr := porttest.Addr(t)
 			var ofPhone cable
 			laptop := open(t, h, "alice/laptop", edge.Config{Listen: addr})

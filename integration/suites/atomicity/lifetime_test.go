@@ -131,7 +131,8 @@ func TestAnErrorComesBeforeAnUnfinishedCall(t *testing.T) {
 	})
 }
 
-// errgroup cancels the other calls when one fails. That must not look like a lost connection, after which the block runs again.
+// errgroup cancels the other calls when one fails. That must not look like a lost connection, after which the atomic block runs
+// again.
 func TestAnErrorComesBeforeTheCallsThatItCancels(t *testing.T) {
 	declined := errors.New("declined")
 	untilCancelled := Step(func(ctx context.Context, a *account) (int64, error) {

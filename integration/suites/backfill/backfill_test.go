@@ -265,18 +265,18 @@ func TestAValueThatFailsIsShownAndTriedAgain(t *testing.T) {
 			require.Contains(t, m.Failures[0].Error, "unlucky")
 		}
 
-		troubles := func() []cluster.Trouble {
+		warnings := func() []cluster.Trouble {
 			r, err := c.Inspect(t.Context(), cluster.Inspection{})
 			require.NoError(t, err)
 			return r.Troubles
 		}
 
 		time.Sleep(time.Second) // the slot has reached its last holder, whose replica knows the failures
-		troubles()              // a silo dates these from when it finds them
+		warnings()              // a silo dates these from when it finds them
 		time.Sleep(5 * time.Second)
-		require.Len(t, troubles(), 3, "one for each field")
+		require.Len(t, warnings(), 3, "one for each field")
 
-		for _, found := range troubles() {
+		for _, found := range warnings() {
 			require.Equal(t, "migration", found.Area)
 			require.Equal(t, 1, found.Count)
 			require.Regexp(t, Key(13)+": .*unlucky", found.Cause)
@@ -291,7 +291,7 @@ func TestAValueThatFailsIsShownAndTriedAgain(t *testing.T) {
 		}
 
 		time.Sleep(time.Second) // all replicas know
-		require.Empty(t, troubles())
+		require.Empty(t, warnings())
 	})
 }
 
@@ -355,7 +355,7 @@ func TestOldValuesThatAppearLaterAreConverted(t *testing.T) {
 	t.Parallel()
 	run(t, silo.Config{}, second, func(t *testing.T, c tested) {
 		c.await(IsDone)
-		require.NoError(t, c.Seed(t.Context(), 3)) // as a block of an old silo that stood still
+		require.NoError(t, c.Seed(t.Context(), 3)) // like a transaction of an old silo that was paused
 		c.await(func(m cluster.Migration) bool { return IsDone(m) && (m.Part == "receipts" || m.Converted == 3) })
 	})
 }

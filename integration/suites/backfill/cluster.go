@@ -133,15 +133,15 @@ func Key(n int) string { return "purse-" + strconv.Itoa(n) }
 // Seed gives the n-th of some new purses n euros in its two states, as build 1 would. It writes them into the ledger, of which
 // there must be one, and activates no grain.
 func (c *Cluster) Seed(ctx context.Context, purses int) error {
-	const inBlock = 256
-	var blocks errgroup.Group
-	blocks.SetLimit(4)
+	const perTxn = 256
+	var transactions errgroup.Group
+	transactions.SetLimit(4)
 
 	s := c.Silo(0)
-	for from := 0; from < purses; from += inBlock {
-		blocks.Go(func() error {
+	for from := 0; from < purses; from += perTxn {
+		transactions.Go(func() error {
 			r := commit.Record{Participant: commit.Participant{Node: s.Addr(), Grain: wire.NewID(Kind, Key(from)), Activation: 1}, Revision: 1}
-			for n := from; n < min(from+inBlock, purses); n++ {
+			for n := from; n < min(from+perTxn, purses); n++ {
 				value := Build{Number: 1}.Encode(int64(n))
 				for f, value := range [...][]byte{value, append([]byte{1}, value...)} { // a durable value has a byte before it
 					key := commit.StateKey{Grain: wire.NewID(Kind, Key(n)), State: Transactional + Field(f)}
@@ -156,7 +156,7 @@ func (c *Cluster) Seed(ctx context.Context, purses int) error {
 		})
 	}
 
-	return blocks.Wait()
+	return transactions.Wait()
 }
 
 // Stored takes a backup into a new directory, and calls each with the two states of all purses in its ledger.

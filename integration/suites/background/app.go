@@ -7,8 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// The tests of this package check timeouts, tries, dead letters and moves of background work. Each passes a Script, which
-// runs as the body of every method of the grain Hand, so the test decides when a call blocks or fails.
+// The tests of this package check timeouts, attempts, dead letters and moves of background work. Each passes a Script, which runs
+// as the body of every method of the grain Hand, so the test decides when a call blocks or fails.
 
 //go:generate go tool grainc .
 

@@ -247,7 +247,7 @@ func TestARequestThatNeedsTheTurnOvertakesTheBacklog(t *testing.T) {
 }
 
 func TestALoopStoresMoreCallsThanAGrainHolds(t *testing.T) {
-	for name, inBlock := range map[string]bool{"plain calls": false, "in transactions": true} {
+	for name, inTxn := range map[string]bool{"plain calls": false, "in transactions": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				var ran tally
@@ -260,7 +260,7 @@ func TestALoopStoresMoreCallsThanAGrainHolds(t *testing.T) {
 				const calls = 40
 				store := func(ctx context.Context) error { return GetHand(c, "a").Work(ctx, strings.Repeat("x", 100<<10)) }
 				for i := range calls {
-					if inBlock {
+					if inTxn {
 						require.NoError(t, txn.Atomic(ctx, c, store), i)
 					} else {
 						require.NoError(t, store(ctx), i)

@@ -205,7 +205,7 @@ func TestATickOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 	for name, test := range map[string]struct {
 		schedule grains.Schedule
 		patience time.Duration // of the tick's call
-		inBlock  bool
+		inTxn    bool
 		fault    func(*graintest.Cluster)
 	}{
 		"a crash":               {grains.In(time.Second), time.Minute, false, kill},
@@ -237,7 +237,7 @@ func TestATickOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 						defer cancel()
 
 						do := func(ctx context.Context) error { return GetHand(c.Self, far).Do(ctx, "") }
-						if test.inBlock {
+						if test.inTxn {
 							err = txn.Atomic(short, c.Self, do)
 						} else {
 							err = do(short)

@@ -32,13 +32,13 @@ func ids(all []silo.DeadLetter) (ids []string) {
 
 func TestDeadLettersAreListedRetriedAndDropped(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		var mended atomic.Bool
+		var fixed atomic.Bool
 		var keys, done tally
 		work := func(ctx context.Context, c Call) error {
 			if key := grains.CallKey(ctx); key != "" && keys.add(key) == 1 {
 				keys.add("distinct")
 			}
-			if !mended.Load() {
+			if !fixed.Load() {
 				return errBroken
 			}
 			done.add(c.Self.Key() + c.What)
@@ -81,7 +81,7 @@ func TestDeadLettersAreListedRetriedAndDropped(t *testing.T) {
 			require.False(t, l.Retrying)
 		}
 
-		mended.Store(true)
+		fixed.Store(true)
 		require.NoError(t, c.Silo(1).DropDeadLetters(ctx, dead[1].ID))
 		require.ErrorIs(t, c.Silo(2).RetryDeadLetters(ctx, ids(dead)...), silo.ErrNoDeadLetter)
 		time.Sleep(time.Second)
@@ -97,9 +97,9 @@ func TestDeadLettersAreListedRetriedAndDropped(t *testing.T) {
 
 func TestWorkThatFailsIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		var mended atomic.Bool
+		var fixed atomic.Bool
 		fail := func(context.Context, Call) error {
-			if mended.Load() {
+			if fixed.Load() {
 				return nil
 			}
 			return errBroken
@@ -108,7 +108,7 @@ func TestWorkThatFailsIsReported(t *testing.T) {
 		slow := func(ctx context.Context, _ Call) error { return sleep(ctx, 40*time.Second) }
 		c := graintest.Start(t, 3, bodies{"Do": toAll(Hand.Hurry), "Hurry": slow, "Work": fail, "Ring": fail}.kinds())
 		ctx := t.Context()
-		troubles := func() (all []string) {
+		warnings := func() (all []string) {
 			r, err := c.Inspect(ctx, cluster.Inspection{})
 			require.NoError(t, err)
 
@@ -119,7 +119,7 @@ func TestWorkThatFailsIsReported(t *testing.T) {
 			return all
 		}
 
-		for range 2 { // the second call of each hand waits for its turn, which is no trouble
+		for range 2 { // the second call of each hand waits for its turn, which causes no health warning
 			require.NoError(t, GetHand(c, "desk").Do(ctx, ""))
 		}
 
@@ -129,11 +129,11 @@ func TestWorkThatFailsIsReported(t *testing.T) {
 		}
 
 		time.Sleep(39 * time.Second)
-		require.ElementsMatch(t, []string{"durable call: chores.Hand.Work 2", "dead letter: chores.Hand.Ring 2"}, troubles())
-		mended.Store(true)
+		require.ElementsMatch(t, []string{"durable call: chores.Hand.Work 2", "dead letter: chores.Hand.Ring 2"}, warnings())
+		fixed.Store(true)
 		require.NoError(t, c.Silo(0).RetryDeadLetters(ctx, ids(letters(t, c.Silo(0)))...))
 		c.Advance(time.Minute)
-		require.Empty(t, troubles())
+		require.Empty(t, warnings())
 	})
 }
 

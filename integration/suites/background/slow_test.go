@@ -313,11 +313,11 @@ func TestSlowMethodsLeaveRoomAtTheirSilo(t *testing.T) {
 func TestNoTickFollowsItsEnd(t *testing.T) {
 	clear := func(ctx context.Context, c Call) error { return ClearHandRing(ctx, c.Self) }
 	for name, test := range map[string]struct {
-		end     Script
-		inBlock bool
+		end   Script
+		inTxn bool
 	}{
 		"cleared":            {end: clear},
-		"cleared in a block": {end: clear, inBlock: true},
+		"cleared in a block": {end: clear, inTxn: true},
 		"replaced":           {end: func(ctx context.Context, c Call) error { return SetHandRing(ctx, c.Self, grains.In(time.Hour)) }},
 		"cleared, and leaves": {end: func(ctx context.Context, c Call) error {
 			defer grains.Deactivate(c.Self)
@@ -341,7 +341,7 @@ func TestNoTickFollowsItsEnd(t *testing.T) {
 				for i, key := range hands[:4] {
 					hand := GetHand(c, key)
 					require.NoError(t, SetHandRing(t.Context(), hand, []grains.Schedule{grains.In(time.Second), grains.Each(time.Second)}[i%2]))
-					if test.inBlock {
+					if test.inTxn {
 						require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error { return hand.Do(ctx, "") }))
 					} else {
 						require.NoError(t, hand.Do(t.Context(), ""))

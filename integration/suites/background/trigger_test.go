@@ -174,10 +174,10 @@ func TestTriggerRunsAgainWhenAReplicaReturns(t *testing.T) {
 func TestTriggerThatFailsHoldsUpOnlyItsKey(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var seen sightings
-		var mended atomic.Bool
+		var fixed atomic.Bool
 		c := graintest.Start(t, 3, triggering(Hand.Do, bodies{"Do": func(ctx context.Context, c Call) error {
 			switch key := c.Self.Key(); {
-			case mended.Load() || slices.Contains(hands, key):
+			case fixed.Load() || slices.Contains(hands, key):
 				return seen.look(ctx, c)
 			case key != "fails":
 				<-ctx.Done()
@@ -186,7 +186,7 @@ func TestTriggerThatFailsHoldsUpOnlyItsKey(t *testing.T) {
 			return errBroken
 		}}))
 
-		troubles := func() []cluster.Trouble {
+		warnings := func() []cluster.Trouble {
 			report, err := c.Inspect(t.Context(), cluster.Inspection{})
 			require.NoError(t, err)
 			return report.Troubles
@@ -199,13 +199,13 @@ func TestTriggerThatFailsHoldsUpOnlyItsKey(t *testing.T) {
 
 		setDue(t, c, 1, slices.Concat(stuck, hands)...)
 		seen.are(t, 1, hands...)
-		shown := troubles()
+		shown := warnings()
 		require.Len(t, shown, 1)
 		require.Equal(t, []string{"process", "arm"}, []string{shown[0].Area, shown[0].Name})
 
-		mended.Store(true)
+		fixed.Store(true)
 		time.Sleep(time.Minute) // until the contexts of the actions have ended
 		seen.are(t, 1, stuck...)
-		require.Empty(t, troubles())
+		require.Empty(t, warnings())
 	})
 }

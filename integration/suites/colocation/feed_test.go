@@ -123,7 +123,7 @@ func TestAFeedHasEachChangeOnce(t *testing.T) {
 	})
 }
 
-// Shops pay each other while the feed copies, follows, is opened anew, and loses silos. Its requests are late by different times.
+// Shops pay each other while the feed copies, follows, is reopened, and loses silos. Its requests are late by different times.
 func TestAFeedHasWholeBlocksWhileSilosDie(t *testing.T) {
 	t.Parallel()
 	for _, ledgers := range []int{0, 4} {
@@ -170,7 +170,7 @@ func TestAFeedHasWholeBlocksWhileSilosDie(t *testing.T) {
 				}
 
 				stop()
-				time.Sleep(10 * time.Second) // blocks in doubt end
+				time.Sleep(10 * time.Second) // lets transactions in doubt be resolved
 				f.catchUp()
 				f.isCurrent()
 				require.NotEmpty(t, seen)

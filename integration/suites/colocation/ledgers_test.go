@@ -208,8 +208,8 @@ func TestALedgerWithoutALeaderHoldsUpOnlyItsOwnTicks(t *testing.T) {
 	})
 }
 
-// foundEarlier founds a cluster of two ledgers in a directory, as 2d1121a does before it opens its logs.
-func foundEarlier(t *testing.T, dir string) {
+// bootstrapAsOldRelease bootstraps a cluster of two ledgers in a directory, as release 0.2 does before it opens its logs.
+func bootstrapAsOldRelease(t *testing.T, dir string) {
 	store := must(consensus.OpenStore(dir))
 	require.NoError(t, store.Settle("2 ledgers of 3 replicas"))
 	_, _, err := consensus.Found(t.Context(), store, address(0), []string{address(0)}, nil)
@@ -219,7 +219,7 @@ func foundEarlier(t *testing.T, dir string) {
 func TestAnEarlierClusterIsDividedOnlyByARestore(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		dir := t.TempDir()
-		foundEarlier(t, dir)
+		bootstrapAsOldRelease(t, dir)
 		var calls tally
 		r := start(t, 2, func(i int, c *silo.Config) {
 			c.Incoming = []grains.Interceptor{calls.intercept}
@@ -258,7 +258,7 @@ func TestAnEarlierClusterIsDividedOnlyByARestore(t *testing.T) {
 		begun.Network = silo.NewNetwork()
 		must(r.operator.Backup(r.ctx, backup, cluster.BackupOptions{}))
 		must(cluster.RestoreBackup(backup, begun.DataDir))
-		foundEarlier(t, begun.DataDir)
+		bootstrapAsOldRelease(t, begun.DataDir)
 		_, err := silo.Start(r.ctx, begun)
 		require.ErrorContains(t, err, "an earlier release has begun to restore")
 	})

@@ -52,8 +52,8 @@ func TestStateOutsideItsBlock(t *testing.T) {
 	require.Contains(t, texts[2], txn.ErrOutsideBlock.Error())
 }
 
-// Whoever calls a method that is one block can tell "nothing has happened, try again" from the method's refusals, also
-// where the call that was not executed was made by a grain that the block had called.
+// The caller of a method that is one transaction can distinguish "nothing has happened, try again" from the method's own errors.
+// This holds even if the call that was not executed was made by a grain that the transaction had called.
 func TestABlockThatWasNotServed(t *testing.T) {
 	t.Parallel()
 
@@ -106,7 +106,7 @@ func TestABlockIsAllOrNothing(t *testing.T) {
 		require.EqualValues(t, 10, b, "the deposit of a transfer that was refused is undone")
 	}
 
-	// The variables have followed the blocks that committed, on every silo.
+	// The variables have followed the transactions that committed, on every silo.
 	for i := range 3 {
 		s := c.Silo(i)
 		require.EventuallyWithT(t, func(t *assertT) {
@@ -120,7 +120,7 @@ func TestABlockIsAllOrNothing(t *testing.T) {
 		}, 10*time.Second, 10*time.Millisecond)
 	}
 
-	// A block may be begun outside any grain, too, and be given up.
+	// A transaction can also be begun outside any grain, and be abandoned.
 	gaveUp := errors.New("changed my mind")
 	err = txn.Atomic(ctx, c, func(ctx context.Context) error {
 		if _, err := bank.GetAccount(c, "poor-0").Deposit(ctx, 5); err != nil {

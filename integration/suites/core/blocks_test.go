@@ -145,7 +145,8 @@ func changes() []change {
 	}
 }
 
-// Of two blocks in a row the later wins, whatever replica they are prepared at, and each block sees what it did.
+// Of two consecutive transactions the later wins, whichever replicas they are prepared at, and each transaction sees its own
+// changes.
 func TestBlocksChangeVariablesInOrder(t *testing.T) {
 	t.Parallel()
 

@@ -91,7 +91,7 @@ func (f *fleet) fine() {
 	}
 }
 
-// Blocks change a variable once the builds of all silos have it, and not before: each silo decides them by itself.
+// Transactions change a variable once the builds of all silos have it, and not before: each silo decides them by itself.
 func TestNewVariablesInARollingUpgrade(t *testing.T) {
 	t.Parallel()
 
@@ -140,7 +140,7 @@ func TestNewVariablesInARollingUpgrade(t *testing.T) {
 	f.fine()
 }
 
-// A name that no silo could keep is refused before the block is submitted.
+// A name that no silo could keep is refused before the transaction is submitted.
 func TestLongNamesInBlocks(t *testing.T) {
 	t.Parallel()
 

@@ -61,7 +61,7 @@ func TestPreferLocalPlacesAGrainOnTheSiloOfItsFirstCaller(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		countSessions(t, c, placed.Counts{Saved: 1, InMemory: 5})
 
-		for round := range int64(2) { // a client's block reaches them through other silos, and releases them
+		for round := range int64(2) { // a client's transaction reaches them through other silos, and releases them
 			require.NoError(t, txn.Atomic(within(t, 500*time.Millisecond), c, func(ctx context.Context) error {
 				for key := range int64(sessions) {
 					sum, err := placed.GetSession(c, key).Spend(ctx, 1)

@@ -130,7 +130,7 @@ func TestOverTheLimit(t *testing.T) {
 	_, err = bank.GetAccount(c, "a").Transfer(ctx, "b", 1, huge)
 	require.ErrorIs(t, err, grains.ErrTooLarge)
 
-	for i := range 3 { // in a grain's own process the arguments are no message; the block's entry is one
+	for i := range 3 { // in a grain's own process the arguments are not a message, but the transaction's ledger entry is
 		_, err = bank.GetAccount(c.Silo(i), "a").Transfer(ctx, "b", 1, strings.Repeat("x", 6<<20))
 		require.Error(t, err)
 	}

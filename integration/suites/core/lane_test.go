@@ -24,7 +24,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// collide has callers move money among a few accounts in blocks that take a little time, and returns the tries for each block.
+// collide has callers move money among a few accounts in transactions that take a little time, and returns the attempts per
+// transaction.
 func collide(t *testing.T, c grains.Caller, each int) float64 {
 	const callers = 16
 	var tries atomic.Int64
@@ -218,7 +219,7 @@ func TestAnErasureWaitsForACallWithoutTheTurn(t *testing.T) {
 	})
 }
 
-// edited has got a second block in Credit since grainc ran.
+// edited has gained a second transaction in Credit since grainc ran.
 type edited struct {
 	grains.Implements[shop.Account]
 }
@@ -246,7 +247,7 @@ func (*edited) TransferPlanned(context.Context, int64, []shop.AccountID) (int64,
 }
 
 // overlapsOfEdited makes concurrent calls of edited.Credit, and counts those that began beside another. With primed, a single
-// call comes first, in which the silo can notice the second block.
+// call comes first, in which the silo can notice the second transaction.
 func overlapsOfEdited(t *testing.T, options wire.KindOptions, primed bool) int64 {
 	editedOverlaps.Store(0)
 	synctest.Test(t, func(t *testing.T) {

@@ -25,7 +25,7 @@ import (
 const (
 	busyAccounts = 5
 	busyFunds    = 10_000
-	// closedAccount refuses money. A block that calls it last fails after it has passed its other accounts on.
+	// closedAccount refuses money. A transaction that calls it last fails after it has passed its other accounts on.
 	closedAccount shop.AccountID = busyAccounts
 	// rushEvery is the time between two rushes, in which all callers begin at once.
 	rushEvery = 500 * time.Millisecond
@@ -152,8 +152,8 @@ func (b *busyBank) goesOn(when string) {
 	}
 }
 
-// Planned, plain, failing and reading blocks share five accounts, whose locks they pass on. The leader of the ledger is killed in
-// the middle of a rush, and comes back. Then another silo hands its slots over and stops. Each run draws other calls.
+// Planned, plain, failing and reading transactions share five accounts, whose locks they pass on. The leader of the ledger is
+// killed in the middle of a rush, and comes back. Then another silo hands its slots over and stops. Each run draws other calls.
 func TestPlannedTransfersUnderFaults(t *testing.T) {
 	t.Parallel()
 	for name, ledgers := range map[string]int{"one ledger": 0, "three ledgers": 3} {
@@ -177,7 +177,7 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 				}
 
 				for i := range 9 {
-					c.Delay(i/3, i%3, time.Millisecond) // so that blocks overlap
+					c.Delay(i/3, i%3, time.Millisecond) // so that transactions overlap
 				}
 
 				report, err := c.Inspect(ctx, cluster.Inspection{})
@@ -229,7 +229,7 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 
 				b.goesOn("at first")
 
-				// Blocks without a plan pass a lock on only after a streak of 32 that have queued for it.
+				// Transactions without a plan pass a lock on only after a streak of 32 that have queued for it.
 				time.Sleep(untilRush() + rushEvery/3)
 				var streak sync.WaitGroup
 				crowd(&streak, 8)

@@ -25,7 +25,7 @@ import (
 
 type testAtNode = func(*testing.T, *graintest.Cluster, grains.Caller)
 
-// everywhere runs a test in simulated time, once for each kind of node that can begin a block.
+// everywhere runs a test in simulated time, once for each kind of node that can begin a transaction.
 func everywhere(t *testing.T, test testAtNode) { atEachNode(t, 0, test) }
 
 // withAnyLedgers is everywhere, with one ledger and with two.
@@ -56,7 +56,7 @@ func atEachNode(t *testing.T, ledgers int, test testAtNode) {
 	}
 }
 
-// While blocks move a unit between two counters without a pause, a plain reader sees sums that never were.
+// While transactions move a unit between two counters without a pause, a plain reader sees sums that never existed.
 func TestReadAtomicShowsAllOrNoneOfABlock(t *testing.T) {
 	withAnyLedgers(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
 		ctx := t.Context()
@@ -136,7 +136,7 @@ func TestReadAtomicShowsVariablesAndStatesTogether(t *testing.T) {
 	})
 }
 
-// Eight blocks at once take one of three seats each, if one is free.
+// Eight concurrent transactions take one of three seats each, if one is free.
 func TestValidateKeepsARuleOverAVariable(t *testing.T) {
 	withAnyLedgers(t, func(t *testing.T, _ *graintest.Cluster, at grains.Caller) {
 		errFull := errors.New("full")

@@ -78,8 +78,8 @@ func TestReminders(t *testing.T) {
 	})
 }
 
-// A tick is repeated until its method succeeds, as often as its schedule says. A reminder for one time is gone then. One that
-// was set in a block is undone with it.
+// A tick is repeated until its method succeeds, as often as its schedule says. A reminder for one time is gone then. One that was
+// set in a transaction is undone with it.
 func TestRemindersForOneTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestADurableCallToAKindThatTheCallersSiloLacks(t *testing.T) {
 	})
 }
 
-// A call of a durable method that was made in a block is made if that commits, until it succeeds, under one key.
+// A durable call from a transaction runs only if the transaction commits. It is retried under one key until it succeeds.
 func TestDurableCalls(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

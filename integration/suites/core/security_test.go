@@ -198,7 +198,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, written)
 
-	// What grains do among themselves is not asked about; blocks of hers that touch what she may go through.
+	// Calls between grains are not authorized. Her transactions succeed if they touch only what she may access.
 	_, err = bank.GetAccount(c, "a").Transfer(ctx, "forbidden", 5, "note")
 	require.NoError(t, err)
 

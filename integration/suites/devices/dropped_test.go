@@ -52,7 +52,7 @@ func TestChangesOfANewVariableWaitForTheLastSilo(t *testing.T) {
 		d := c.DeviceWith("ada", edge.Config{Grains: Shared()})
 		require.ErrorIs(t, d.Hold(ctx, Clicks.At(d, "ada"), Title.At(d, "ada")), edge.ErrNotHeld)
 
-		for range 600 { // more than one hand-in takes
+		for range 600 { // more than fit in one push
 			require.NoError(t, Clicks.At(d, "ada").Add(ctx, 1))
 		}
 
@@ -82,9 +82,9 @@ func TestChangesOfANewVariableWaitForTheLastSilo(t *testing.T) {
 
 func TestAHookThatHangsDelaysOtherVariablesOnce(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		var mended atomic.Bool
+		var fixed atomic.Bool
 		c := graintest.StartWith(t, graintest.Config{Grains: Grains(), Authorize: func(ctx context.Context, call grains.Call) error {
-			if call.Variable.Kind() == Clicks.Name && !mended.Load() {
+			if call.Variable.Kind() == Clicks.Name && !fixed.Load() {
 				<-ctx.Done()
 			}
 			return ctx.Err()
@@ -101,7 +101,7 @@ func TestAHookThatHangsDelaysOtherVariablesOnce(t *testing.T) {
 			require.Contains(t, d.Status().Waits, "authorization has not decided")
 		}
 
-		mended.Store(true)
+		fixed.Store(true)
 		require.NoError(t, flush(t, d))
 		require.Empty(t, d.Refused())
 	})

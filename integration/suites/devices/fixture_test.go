@@ -117,7 +117,7 @@ type heard struct {
 	by *radio
 }
 
-// Read loses the answer to a hand-in, which names the variable.
+// Read loses the answer to a push, which names the variable.
 func (h heard) Read(ctx context.Context) ([]byte, error) {
 	b, err := h.Conn.Read(ctx)
 	if h.by.deaf.Load() && strings.Contains(string(b), "clicks") {

@@ -47,7 +47,7 @@ func move(ctx context.Context, n *edge.Node, note, from, to string) error {
 	})
 }
 
-// deliver has a device hand in its changes, and lets them reach all replicas and devices.
+// deliver has a device push its changes, and lets them reach all replicas and devices.
 func deliver(ctx context.Context, t *testing.T, d *graintest.Device) {
 	t.Helper()
 	d.Connect()
@@ -238,7 +238,7 @@ func TestAGroupThatFailsChangesNothing(t *testing.T) {
 		require.ErrorIs(t, txn.Atomic(outside, online, func(ctx context.Context) error { return d.Group(ctx, nothing) }), txn.ErrUnsupported)
 
 		d.Disconnect()
-		for range 3 { // more than a hand-in takes
+		for range 3 { // more than fit in one push
 			require.NoError(t, d.Group(outside, func(ctx context.Context) error { return clicks(ctx, 256) }))
 		}
 

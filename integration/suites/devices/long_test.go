@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// The changes take several hand-ins, and the last has observed the first.
+// The changes take several pushes, and the last has observed the first.
 func TestManyRestartsWhileOffline(t *testing.T) {
 	t.Parallel()
 

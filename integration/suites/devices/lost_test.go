@@ -67,7 +67,7 @@ func TestADeviceRemovesWhatTheSilosHaveLost(t *testing.T) {
 
 				// The ledger could give its next dot to somebody else before it applies this change.
 				early := crdt.SetOp[string]{Remove: []string{"milk"}, Observed: []crdt.Dot{{Actor: commit.Actor, Counter: 4}}}
-				answer := (&commons{Cluster: c, t: t}).handIn((replica+1)%3, hers.ID(), crdt.AppendSetOp(nil, early, wire.StringCodec[string]()))
+				answer := (&commons{Cluster: c, t: t}).push((replica+1)%3, hers.ID(), crdt.AppendSetOp(nil, early, wire.StringCodec[string]()))
 				require.Equal(t, commit.CauseLater, answer.Stop)
 			})
 		})
@@ -94,7 +94,7 @@ func TestACostlyHandInIsTakenInParts(t *testing.T) {
 		op.Remove = all[:1]
 
 		for silo := range 3 {
-			answer := c.handIn(silo, items.ID(), slices.Repeat([][]byte{crdt.AppendSetOp(nil, op, text)}, 200)...)
+			answer := c.push(silo, items.ID(), slices.Repeat([][]byte{crdt.AppendSetOp(nil, op, text)}, 200)...)
 			require.Zero(t, answer.Stop)
 			require.InDelta(t, 50, answer.Receipt.Count, 49)
 		}

@@ -384,7 +384,7 @@ func TestManyWritersAtOnce(t *testing.T) {
 	}
 }
 
-// Whichever device of a user is online first hands in for all of them.
+// Whichever device of a user is online first pushes the changes of all of them.
 func TestPeers(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1, silo.Config{})

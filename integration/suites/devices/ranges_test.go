@@ -228,18 +228,18 @@ func TestANewRangeIsListedWhileTheDeviceWrites(t *testing.T) { listNewRange(t, 5
 
 // listNewRange has the right come with the first change, while the silo is about to refuse the first list.
 func listNewRange(t *testing.T, writes int) {
-	var founded atomic.Bool
-	founds := func(context.Context, allow.Request[string]) (bool, error) {
-		founded.Store(true)
+	var written atomic.Bool
+	recordWrite := func(context.Context, allow.Request[string]) (bool, error) {
+		written.Store(true)
 		return true, nil
 	}
 
 	slow := func(context.Context, allow.Request[string]) (bool, error) {
 		defer time.Sleep(time.Second)
-		return founded.Load(), nil
+		return written.Load(), nil
 	}
 
-	book := []allow.Rule{allow.Write(Clicks, founds), allow.Prefix(Notes, slow), allow.Read(Notes, allow.SignedIn), allow.Admin(allow.ByPort)}
+	book := []allow.Rule{allow.Write(Clicks, recordWrite), allow.Prefix(Notes, slow), allow.Read(Notes, allow.SignedIn), allow.Admin(allow.ByPort)}
 	onSilos(t, graintest.Config{Silos: 1, Rules: book}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		d := c.Device("ada")
 		board := edge.Prefix(d.Node, Notes, "b/")

@@ -178,7 +178,7 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 	}
 }
 
-// requireApart checks that a friend from the lost time mixes with no other, until it has handed back.
+// requireApart checks that a friend from the lost time mixes with no other, until it has resubmitted its changes.
 func (s *site) requireApart(alice *phone) {
 	t, bob, url := s.t, s.friend("bob"), alice.config.Sync
 	require.NoError(t, errors.Join(Notes.At(bob, "us").Add(s.ctx, "new", "newer"), bob.Flush(s.ctx))) // with the dots that were lost

@@ -57,8 +57,8 @@ func (c *commons) flush(d *graintest.Device) {
 	time.Sleep(2 * time.Second)
 }
 
-// handIn hands operations in at a silo, as the first changes of a new device that checks nothing.
-func (c *commons) handIn(silo int, id grains.ID, ops ...[]byte) commit.Answered {
+// push pushes operations to a silo, as the first changes of a new device that checks nothing.
+func (c *commons) push(silo int, id grains.ID, ops ...[]byte) commit.Answered {
 	ctx := c.t.Context()
 	conn := c.Silo(silo).EdgePipe("mallory")
 	_, err := session.Greet(ctx, conn, session.Hello{})
@@ -92,7 +92,7 @@ func (c *commons) handIn(silo int, id grains.ID, ops ...[]byte) commit.Answered 
 	return answer.Handed.Sequences[0]
 }
 
-func inBlockOf(ctx context.Context, d *graintest.Device, f func(context.Context) error) error {
+func inTxnOf(ctx context.Context, d *graintest.Device, f func(context.Context) error) error {
 	online, err := d.Online(ctx)
 	if err != nil {
 		return err
@@ -100,13 +100,13 @@ func inBlockOf(ctx context.Context, d *graintest.Device, f func(context.Context)
 	return txn.Atomic(ctx, online, f)
 }
 
-// ways are those by which a device writes, other than a hand-in.
+// ways returns the ways in which a device can write, other than a push.
 func ways(ctx context.Context, d *graintest.Device) map[string]func(func(context.Context) error) error {
 	return map[string]func(func(context.Context) error) error{
 		"with a level": func(write func(context.Context) error) error {
 			return write(variable.WithLevel(ctx, variable.Majority))
 		},
-		"in a block": func(write func(context.Context) error) error { return inBlockOf(ctx, d, write) },
+		"in a block": func(write func(context.Context) error) error { return inTxnOf(ctx, d, write) },
 	}
 }
 
@@ -130,7 +130,7 @@ func TestOneUserDoesNotFillACounter(t *testing.T) {
 
 		// Each of these fits, and all together do not.
 		for silo := range 3 {
-			answer := c.handIn(silo, c.views.On(c).ID(), slices.Repeat([][]byte{crdt.GCounterOp{N: crdt.MaxAmount}.Append(nil)}, 300)...)
+			answer := c.push(silo, c.views.On(c).ID(), slices.Repeat([][]byte{crdt.GCounterOp{N: crdt.MaxAmount}.Append(nil)}, 300)...)
 			require.NotEmpty(t, answer.Receipt.Refusals)
 		}
 
@@ -164,12 +164,12 @@ func TestAnAmountThatCannotCountIsRefused(t *testing.T) {
 
 		require.ErrorIs(t, likes.Add(ctx, 2), grains.ErrTooLarge)
 
-		block := func(n int64) error {
+		addInTxn := func(n int64) error {
 			return txn.Atomic(ctx, c, func(ctx context.Context) error { return likes.Add(ctx, n) })
 		}
-		require.NoError(t, block(math.MaxInt64))
-		require.NoError(t, block(math.MaxInt64))
-		require.ErrorIs(t, block(2), grains.ErrTooLarge)
+		require.NoError(t, addInTxn(math.MaxInt64))
+		require.NoError(t, addInTxn(math.MaxInt64))
+		require.ErrorIs(t, addInTxn(2), grains.ErrTooLarge)
 
 		alice := c.Device("alice")
 		require.NoError(t, c.likes.On(alice).Add(ctx, 2))
@@ -224,7 +224,7 @@ func TestTheLedgerRefusesAChangeThatItsRowCannotHold(t *testing.T) {
 		require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error { return views.Add(ctx, nearlyFull) }))
 
 		for silo := range 3 {
-			answer := c.handIn(silo, wire.NewID("views", ""), crdt.GCounterOp{N: 2}.Append(nil))
+			answer := c.push(silo, wire.NewID("views", ""), crdt.GCounterOp{N: 2}.Append(nil))
 			why, refused := answer.Receipt.Refused(1)
 			require.True(t, refused, "at silo %d", silo)
 			require.Contains(t, why.Reason, "no room left")
@@ -307,7 +307,7 @@ func TestARemovalCannotNameLaterAdditions(t *testing.T) {
 		}
 
 		removesOwn := func(beyond uint64) error {
-			return inBlockOf(ctx, bob, func(ctx context.Context) error {
+			return inTxnOf(ctx, bob, func(ctx context.Context) error {
 				if err := c.addPhone(ctx, bob, "own"); err != nil {
 					return err
 				}
@@ -359,7 +359,7 @@ func TestAHandInRemovesOnlyWhatItNames(t *testing.T) {
 			return crdt.AppendSetOp(nil, crdt.SetOp[string]{Remove: []string{element}, Observed: []crdt.Dot{d}}, wire.StringCodec[string]())
 		}
 		for silo := range 3 {
-			answer := c.handIn(silo, items.ID(), removal("bread", crdt.Dot{Actor: milk.Actor, Counter: 2}), removal("tea", milk))
+			answer := c.push(silo, items.ID(), removal("bread", crdt.Dot{Actor: milk.Actor, Counter: 2}), removal("tea", milk))
 			require.Len(t, answer.Receipt.Refusals, 2)
 			require.Contains(t, answer.Receipt.Refusals[1].Reason, "does not name")
 		}
@@ -369,7 +369,7 @@ func TestAHandInRemovesOnlyWhatItNames(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"bread", "milk"}, slices.Sorted(all))
 
-		require.Empty(t, c.handIn(0, items.ID(), removal("milk", milk)).Receipt.Refusals)
+		require.Empty(t, c.push(0, items.ID(), removal("milk", milk)).Receipt.Refusals)
 		all, err = items.All(ctx)
 		require.NoError(t, err)
 		require.Equal(t, []string{"bread"}, slices.Sorted(all))

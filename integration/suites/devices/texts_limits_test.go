@@ -70,7 +70,7 @@ func TestTextOfADividedUndoIsNotDeletedAlone(t *testing.T) {
 
 				must(e.Undo())
 				r.do(e.Flush(ctx))
-				r.handIn(ctx, ada)
+				r.push(ctx, ada)
 				kept := must(Essay.On(r).Value(ctx))
 				require.Equal(t, "new", strings.ReplaceAll(kept, "x", ""))
 				require.Contains(t, givenBack(ctx, ada.Node), "!")
@@ -111,7 +111,7 @@ func TestTextEditsPileUpWithinTheLimit(t *testing.T) {
 
 		close(slow.open)
 		r.do(e.Close())
-		r.handIn(ctx, ada)
+		r.push(ctx, ada)
 		r.reads(e.Value(), r, ada)
 	})
 }

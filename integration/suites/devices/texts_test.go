@@ -80,7 +80,7 @@ func (r *newsroom) friend(name string) *graintest.Device {
 	return d
 }
 
-func (r *newsroom) handIn(ctx context.Context, all ...*graintest.Device) {
+func (r *newsroom) push(ctx context.Context, all ...*graintest.Device) {
 	r.t.Helper()
 	for _, d := range all {
 		d.Connect()
@@ -176,7 +176,7 @@ func TestTextsAndListsMergeAfterBeingOffline(t *testing.T) {
 		r.do(Column.On(bob).MoveFunc(ctx, is("a"), 99), Column.On(bob).MoveFunc(ctx, is("d"), 0))
 		require.ErrorIs(t, Column.On(ada).MoveFunc(ctx, is("d"), 0), variable.ErrNoElement)
 
-		r.handIn(ctx, ada, bob)
+		r.push(ctx, ada, bob)
 
 		merged := must(Essay.On(r).Value(ctx))
 		column := slices.Collect(must(Column.On(r).All(ctx)))
@@ -205,7 +205,7 @@ func TestTextsInGroupsAndAtOtherSilos(t *testing.T) {
 			}
 
 			r.do(memo.Append(ctx, "5"))
-			r.handIn(ctx, ada)
+			r.push(ctx, ada)
 			require.Equal(t, "123412", must(Memos.At(r, key).Value(ctx)))
 			require.Len(t, ada.Refused(), 4)
 
@@ -233,7 +233,7 @@ func TestTextsInAStruct(t *testing.T) {
 		ada := r.writer("ada")
 		ada.Disconnect()
 		r.do(write(ada, "b", false), write(ada, "c", false))
-		r.handIn(ctx, ada)
+		r.push(ctx, ada)
 		r.do(write(ada, "d", true))
 		time.Sleep(time.Second)
 
@@ -263,7 +263,7 @@ func TestTextOnARefusedChangeIsGivenBack(t *testing.T) {
 		require.Equal(t, "hi! yo", spliced("", must(editor.Pull())))
 
 		r.do(editor.Splice(6, 0, "u"), editor.Flush(ctx), editor.Splice(0, 0, "o"), editor.Flush(ctx))
-		r.handIn(ctx, ada)
+		r.push(ctx, ada)
 		r.reads("ohi", r, ada)
 		require.Equal(t, "! you", givenBack(ctx, ada.Node))
 		require.Equal(t, "ohi", watched.Load())
@@ -276,7 +276,7 @@ func TestTextOnARefusedChangeIsGivenBack(t *testing.T) {
 	})
 }
 
-// The second hand-in passes hook and replica. Only the ledger knows that its first change was refused.
+// The second push passes hook and replica. Only the ledger knows that its first change was refused.
 func TestTextOnARefusalWhoseAnswerWasLost(t *testing.T) {
 	inNewsroom(t, graintest.Config{}, func(t *testing.T, ctx context.Context, r *newsroom) {
 		ada := r.writer("ada")
@@ -287,7 +287,7 @@ func TestTextOnARefusalWhoseAnswerWasLost(t *testing.T) {
 		ada.Disconnect()
 		r.free.Store(true)
 		r.types(Essay.On(ada), 1, "ab")
-		r.handIn(ctx, ada)
+		r.push(ctx, ada)
 		r.reads("", r, ada)
 		require.Equal(t, "!ab", givenBack(ctx, ada.Node))
 	})
@@ -359,7 +359,7 @@ func TestTextBetweenFriends(t *testing.T) {
 		}
 
 		bob.Restart()
-		r.handIn(ctx, bob)
+		r.push(ctx, bob)
 		r.reads(want, r, bob)
 		require.Empty(t, bob.Refused())
 
@@ -369,7 +369,7 @@ func TestTextBetweenFriends(t *testing.T) {
 		r.types(Essay.On(ada), 6, "!")
 		r.reads(want+"!", bob)
 		r.types(Essay.On(bob), 7, "ok")
-		r.handIn(ctx, bob, ada, eve)
+		r.push(ctx, bob, ada, eve)
 		r.reads(want, r, ada, bob, eve)
 		require.Equal(t, []string{"!", "ok"}, []string{givenBack(ctx, ada.Node), givenBack(ctx, bob.Node)})
 	})
@@ -407,7 +407,7 @@ func TestTextOfFriendsWhoComeAndGo(t *testing.T) {
 		}
 
 		part()
-		r.handIn(ctx, all...)
+		r.push(ctx, all...)
 		text := must(Essay.On(r).Value(ctx))
 		for i, d := range all {
 			require.Empty(t, d.Refused(), "device %d", i)
@@ -438,7 +438,7 @@ func TestTextInAnothersNameIsRefused(t *testing.T) {
 			require.Error(t, txn.Atomic(ctx, online, func(ctx context.Context) error { return wire.Of(online).Mutate(ctx, id, op) }), i)
 
 			if wire.Of(eve).Mutate(ctx, id, op) == nil {
-				r.handIn(ctx, eve)
+				r.push(ctx, eve)
 				require.Len(t, eve.Refused(), i+1)
 			}
 		}
@@ -464,7 +464,7 @@ func TestTextRulesSeeElements(t *testing.T) {
 		column := Column.On(ada)
 		r.do(column.Append(ctx, "ada1", "ada2"), column.Remove(ctx, 2, 1), column.Move(ctx, 2, 0), Essay.On(ada).Append(ctx, "kept"))
 		r.do(column.Append(ctx, "bob3"), column.Move(ctx, 2, 0), column.RemoveFunc(ctx, is("bob1")), Essay.On(ada).Set(ctx, ""))
-		r.handIn(ctx, ada)
+		r.push(ctx, ada)
 		require.Equal(t, []string{"ada2", "bob1", "bob2"}, slices.Collect(must(Column.On(r).All(ctx))))
 
 		r.reads("kept", r, ada)

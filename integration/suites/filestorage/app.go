@@ -32,7 +32,7 @@ type Darkroom interface {
 	grains.Keyed[string]
 	// Copy stores the photo of the grain's key under another key.
 	Copy(ctx context.Context, to string) error
-	// InBlock tries to store a photo inside an atomic block.
+	// InBlock tries to store a photo inside a transaction.
 	InBlock(ctx context.Context) error
 }
 

@@ -30,7 +30,7 @@ func (s *site) backUp(dir string, o cluster.BackupOptions) backup.Stored {
 	return *b.Stored
 }
 
-// restore founds a cluster from a backup.
+// restore bootstraps a cluster from a backup.
 func restore(t *testing.T, dir string, config silo.Config) *site {
 	s := prepare(t, 1, config)
 	_, err := cluster.RestoreBackup(dir, s.configs[0].DataDir)

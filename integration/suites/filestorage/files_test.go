@@ -297,11 +297,11 @@ func TestAFailingStorageIsATrouble(t *testing.T) {
 		require.NoError(t, Photos.At(c, "deleted").Delete(t.Context()))
 		time.Sleep(2 * swept)
 		for _, what := range []string{"does not answer", "uploads or downloads have failed", "cannot be removed", errDown.Error()} {
-			require.Contains(t, s.troubles(), what)
+			require.Contains(t, s.warnings(), what)
 		}
 		b.down.Store(false)
 		s.pass(10 * time.Minute)
-		require.Empty(t, s.troubles())
+		require.Empty(t, s.warnings())
 		require.Empty(t, holding(t, b.dir, "deleted bytes"))
 
 		b.hangsUp.Store(true)
@@ -320,7 +320,7 @@ func TestAFailingStorageIsATrouble(t *testing.T) {
 			require.Less(t, len(content), len("a portrait"))
 		}
 		time.Sleep(15 * time.Second)
-		require.Contains(t, s.troubles(), `missing or damaged: file "k" of photos`)
+		require.Contains(t, s.warnings(), `missing or damaged: file "k" of photos`)
 	})
 }
 

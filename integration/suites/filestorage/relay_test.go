@@ -236,7 +236,7 @@ func TestASilentStorageEndsTransfersAndShowsInTheStatus(t *testing.T) {
 	for name, c := range map[string]struct {
 		method  string
 		at      int64
-		trouble string
+		warning string
 	}{
 		"no answers":            {"GET", -1, "does not answer"},
 		"only headers":          {"GET", 0, "does not answer"},
@@ -267,11 +267,11 @@ func TestASilentStorageEndsTransfersAndShowsInTheStatus(t *testing.T) {
 				require.ErrorIs(t, err, files.ErrStorage)
 				require.NotErrorIs(t, err, context.Canceled)
 				require.Equal(t, time.Minute, time.Since(began).Round(time.Second))
-				require.Contains(t, s.troubles(), c.trouble)
+				require.Contains(t, s.warnings(), c.warning)
 
 				r.set(nil)
 				s.pass(2 * swept)
-				require.Empty(t, s.troubles())
+				require.Empty(t, s.warnings())
 
 				requirePhoto(t, s.silos[0], "k", "a portrait")
 			})

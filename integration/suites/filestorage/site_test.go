@@ -171,8 +171,8 @@ func (s *site) kill(i int) {
 // pass lets time pass without the heartbeats of idle silos.
 func (s *site) pass(d time.Duration) { s.configs[0].Network.Advance(d) }
 
-// troubles returns what siloctl status shows of them.
-func (s *site) troubles() (all string) {
+// warnings returns the health warnings as siloctl status shows them.
+func (s *site) warnings() (all string) {
 	r, err := s.operator.Inspect(s.Context(), cluster.Inspection{})
 	require.NoError(s, err)
 

@@ -47,10 +47,10 @@ func TestCertificatesThatExpireAreReported(t *testing.T) {
 		warningWith := func(v certtest.Validity) string {
 			ca.Validity = v
 			issue(t, ca)
-			return w.troubles()["silo certificate"].What
+			return w.warnings()["silo certificate"].What
 		}
 
-		require.Empty(t, w.troubles())
+		require.Empty(t, w.warnings())
 		require.Regexp(t, `martinelli_certificate_expiry_seconds\{certificate="silo"\} 2\.678\d*e\+06`, w.metrics())
 		require.Regexp(t, `martinelli_certificate_expiry_seconds\{certificate="ca"\} 8\.639\d*e\+07`, w.metrics())
 
@@ -64,7 +64,7 @@ func TestCertificatesThatExpireAreReported(t *testing.T) {
 
 		require.NoError(t, os.WriteFile(files.Key, []byte("not a key"), 0o600))
 		time.Sleep(15 * time.Second)
-		require.Contains(t, w.troubles()["silo certificate"].What, "the TLS files have changed and cannot be used")
+		require.Contains(t, w.warnings()["silo certificate"].What, "the TLS files have changed and cannot be used")
 
 		require.Empty(t, warningWith(validFor(365*day, 364*day)))
 	})
@@ -75,7 +75,7 @@ func TestACAThatExpiresIsReported(t *testing.T) {
 	ca.Validity = validFor(365*day, 364*day)
 
 	run(t, silo.Config{TLS: issue(t, ca)}, func(_ context.Context, w *world) {
-		require.Equal(w.t, `the CA "tests" expires at 2000-03-30T00:00:00Z`, w.troubles()["silo certificate"].What)
+		require.Equal(w.t, `the CA "tests" expires at 2000-03-30T00:00:00Z`, w.warnings()["silo certificate"].What)
 	})
 }
 

@@ -95,8 +95,8 @@ func (w *world) kill(i int) {
 	w.silos = slices.Delete(w.silos, i, i+1)
 }
 
-// troubles returns those of the cluster by area and name. Its silos must be healthy.
-func (w *world) troubles() map[string]cluster.Trouble {
+// warnings returns the cluster's health warnings by area and name. Its silos must be healthy.
+func (w *world) warnings() map[string]cluster.Trouble {
 	w.t.Helper()
 	r, err := w.Inspect(w.t.Context(), cluster.Inspection{})
 	require.NoError(w.t, err)
@@ -189,14 +189,14 @@ func (w *world) breakAll(ctx context.Context) {
 func TestTroublesBeginAndEnd(t *testing.T) {
 	run(t, withAllWork(), func(ctx context.Context, w *world) {
 		t := w.t
-		require.Empty(t, w.troubles())
+		require.Empty(t, w.warnings())
 		began := time.Now()
 		w.breakAll(ctx)
-		require.Empty(t, w.troubles(), "a failure of a moment is no trouble")
+		require.Empty(t, w.warnings(), "a failure of a moment is no trouble")
 
 		time.Sleep(45 * time.Second)
 
-		all := w.troubles()
+		all := w.warnings()
 		metrics := w.metrics()
 		page := w.page()
 		log := w.log()
@@ -248,7 +248,7 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 		Broken.Store(false)
 		require.NoError(t, Guests.On(w).Remove(ctx, 0))
 		require.NoError(t, Tables.On(w).Remove(ctx, 0))
-		require.Contains(t, w.troubles(), "dead letter mishaps.Shop.Count", "it waits for an administrator")
+		require.Contains(t, w.warnings(), "dead letter mishaps.Shop.Count", "it waits for an administrator")
 
 		letters, err := w.silos[0].DeadLetters(ctx, silo.DeadLetterQuery{})
 		require.NoError(t, err)
@@ -256,14 +256,14 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 		require.NoError(t, w.silos[0].RetryDeadLetters(ctx, letters.Letters[0].ID))
 		w.network.Advance(2 * time.Minute)
 		time.Sleep(15 * time.Second)
-		require.Empty(t, w.troubles())
+		require.Empty(t, w.warnings())
 		require.NotContains(t, w.metrics(), "martinelli_trouble_seconds")
 		require.NotContains(t, w.page(), "Trouble")
 		require.Contains(t, w.log(), `a trouble has ended on this silo" silo=a:1 area=service`)
 	})
 }
 
-// An operator that fails is a trouble although nobody reads it any more, and until it works again.
+// A failing operator causes a health warning until it works again, even if nobody reads it any more.
 func TestAViewThatNobodyReadsAnyMore(t *testing.T) {
 	run(t, silo.Config{}, func(ctx context.Context, w *world) {
 		t := w.t
@@ -275,12 +275,12 @@ func TestAViewThatNobodyReadsAnyMore(t *testing.T) {
 		require.Error(t, err)
 		require.NoError(t, reader.Close())
 		time.Sleep(40 * time.Second)
-		require.Greater(t, time.Since(w.troubles()["view shares"].Since), 39*time.Second)
-		require.Contains(t, w.troubles(), "view shares")
+		require.Greater(t, time.Since(w.warnings()["view shares"].Since), 39*time.Second)
+		require.Contains(t, w.warnings(), "view shares")
 
 		require.NoError(t, Guests.On(w).Remove(ctx, 0))
 		time.Sleep(45 * time.Second)
-		require.Empty(t, w.troubles())
+		require.Empty(t, w.warnings())
 	})
 }
 
@@ -298,14 +298,14 @@ func TestFunctionsThatHang(t *testing.T) {
 		Hangs.Store(true)
 		require.NoError(t, Orders.At(w, "ada").Add(ctx, 1))
 		time.Sleep(70 * time.Second)
-		all := w.troubles()
+		all := w.warnings()
 		require.Contains(t, all["process wait"].What, "after their context has ended")
 		require.Equal(t, "ada", all["process wait"].Cause)
 		require.Contains(t, all["provider states"].Cause, "ignores the end of its context")
 
 		Hangs.Store(false)
 		time.Sleep(2 * time.Second)
-		require.Empty(t, w.troubles())
+		require.Empty(t, w.warnings())
 	})
 }
 

@@ -104,7 +104,7 @@ func (n named) ID() wire.ID {
 
 var everything = []string{"set", "rwset", "gset", "register", "values", "map", "ormap", "cards"}
 
-// A new client, its atomic block and a new device write through silos that are all old, and that put their variables to rest.
+// A new client, its transaction and a new device write through silos that are all old, and that put their variables to rest.
 func TestOldReplicasKeepWhatNewWritersWrote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -256,7 +256,7 @@ func TestAGrainHoldsUpOnlyItsOwnRow(t *testing.T) {
 		db.spoilt.Store(true)
 		db.data.Store(other)
 
-		troubles := func() string {
+		warnings := func() string {
 			report, err := c.Operator().Inspect(t.Context(), cluster.Inspection{})
 			require.NoError(t, err)
 			return fmt.Sprint(report.Troubles)
@@ -264,16 +264,16 @@ func TestAGrainHoldsUpOnlyItsOwnRow(t *testing.T) {
 
 		time.Sleep(time.Minute)
 		requireNorth(t, c, 3, 1)
-		require.Contains(t, troubles(), "that row may be old or missing")
+		require.Contains(t, warnings(), "that row may be old or missing")
 
 		db.spoilt.Store(false)
 		time.Sleep(15 * time.Second)
 		requireNorth(t, c, 3, 2, 1)
-		require.Regexp(t, "that row may be old or missing.*flows.Order/1", troubles())
+		require.Regexp(t, "that row may be old or missing.*flows.Order/1", warnings())
 
 		release()
 		time.Sleep(5 * time.Second)
 		requireNorth(t, c, 3, 2)
-		require.NotContains(t, troubles(), "that row may be old or missing")
+		require.NotContains(t, warnings(), "that row may be old or missing")
 	})
 }

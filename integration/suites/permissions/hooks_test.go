@@ -98,7 +98,7 @@ func TestHooksReadWhatTheDeviceHasHandedIn(t *testing.T) {
 			require.NoError(t, outcome(t, ann, Comments.At(ann, board).Add(ctx, Comment{"ann", "first"})))
 		}
 
-		// One hand-in has the membership, a comment, the end of the membership and another comment, for each board.
+		// One push has the membership, a comment, the end of the membership and another comment, for each board.
 		const boards = 6
 		for i := range boards {
 			require.NoError(t, ann.Hold(ctx, Members.At(ann, fmt.Sprint(i))))

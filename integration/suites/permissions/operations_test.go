@@ -80,7 +80,7 @@ func TestHooksSeeWhatAnOperationWouldRemove(t *testing.T) {
 			}
 		}
 
-		// Of a hand-in, replicas say whether the dots that are not known here are lost.
+		// For a push, the replicas decide whether dots that are unknown here are lost.
 		admits = func(_ context.Context, op []byte) error {
 			require.Equal(t, crdt.AppendSetOp(nil, crdt.SetOp[string]{Observed: []crdt.Dot{{Actor: 7, Counter: 9}}}, texts), op)
 			return wire.ErrNotExecuted

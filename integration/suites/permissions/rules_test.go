@@ -34,7 +34,7 @@ func writers(t *testing.T, ctx context.Context, c *graintest.Cluster) []writer {
 	device := c.Device("ann")
 	session := dial(t, c, 1, "ann")
 	plain := func(change func(context.Context) error) error { return change(ctx) }
-	inBlock := func(from grains.Caller) func(func(context.Context) error) error {
+	inTxn := func(from grains.Caller) func(func(context.Context) error) error {
 		return func(change func(context.Context) error) error { return txn.Atomic(ctx, from, change) }
 	}
 	return []writer{
@@ -44,8 +44,8 @@ func writers(t *testing.T, ctx context.Context, c *graintest.Cluster) []writer {
 			}
 			return outcome(t, device, nil)
 		}},
-		{"session", "ann", session, plain}, {"session's block", "ann", session, inBlock(session)},
-		{"port", "", c, plain}, {"port's block", "", c, inBlock(c)},
+		{"session", "ann", session, plain}, {"session's block", "ann", session, inTxn(session)},
+		{"port", "", c, plain}, {"port's block", "", c, inTxn(c)},
 	}
 }
 
@@ -87,7 +87,7 @@ func TestMembersAddCommentsAndRemoveTheirOwn(t *testing.T) {
 	})
 }
 
-// The removals name additions that the ledger has not counted yet when the hand-in arrives.
+// The removals name additions that the ledger has not counted yet when the push arrives.
 func TestADeviceRemovesWhatItHasAddedOffline(t *testing.T) {
 	simulate(t, graintest.Config{Rules: boardRules()}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		ann := c.Device("ann")
@@ -223,10 +223,10 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 			return err
 		}
 
-		payInBlock := func(from grains.Caller, desk string) error {
+		payInTxn := func(from grains.Caller, desk string) error {
 			return txn.Atomic(ctx, from, func(ctx context.Context) error { return GetDesk(from, desk).Pay(ctx, "bob", 1) })
 		}
-		startInBlock := func(from grains.Caller, run string) error {
+		startInTxn := func(from grains.Caller, run string) error {
 			return txn.Atomic(ctx, from, func(ctx context.Context) error { return Errand.At(from, run).Start(ctx, "a") })
 		}
 		status := func(from grains.Caller) error {
@@ -236,10 +236,10 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 
 		for i, err := range []error{
 			GetDesk(ann, "ann").Note(ctx, ""), GetDesk(ann, "ann").Work(ctx, "a"), GetDesk(bob, "ann").Pay(ctx, "bob", 1), count(50),
-			GetDesk(nobody, "lobby").Pass(ctx, "ann"), payInBlock(bob, "ann"), payInBlock(c, "shop"),
+			GetDesk(nobody, "lobby").Pass(ctx, "ann"), payInTxn(bob, "ann"), payInTxn(c, "shop"),
 			News.At(bob, "ann").Publish(ctx, "a"), firstEvent(ctx, ann, "ann"),
 			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "ann").Publish(ctx, "a") }),
-			startInBlock(ann, "ann"), Errand.At(ann, "ann").Start(ctx, "a"), status(ann), Done.Send(ctx, Errand.At(ann, "ann"), "a"),
+			startInTxn(ann, "ann"), Errand.At(ann, "ann").Start(ctx, "a"), status(ann), Done.Send(ctx, Errand.At(ann, "ann"), "a"),
 			GetDesk(root, "ann").Note(ctx, ""), Title.On(root).Set(ctx, "a"), Likes.On(c).Add(ctx, 1),
 		} {
 			require.NoError(t, err, "row %d", i)
@@ -247,10 +247,10 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 
 		for i, err := range []error{
 			GetDesk(bob, "ann").Note(ctx, ""), GetDesk(nobody, "").Note(ctx, ""), GetDesk(ann, "ann").Pass(ctx, "bob"),
-			GetDesk(ann, "ann").Work(ctx, "long"), GetDesk(bob, "ann").Pay(ctx, "bob", -1), count(51), payInBlock(c, "ann"), payInBlock(bob, "cy"),
+			GetDesk(ann, "ann").Work(ctx, "long"), GetDesk(bob, "ann").Pay(ctx, "bob", -1), count(51), payInTxn(c, "ann"), payInTxn(bob, "cy"),
 			News.At(bob, "ann").Publish(ctx, "long"), News.At(nobody, "ann").Publish(ctx, "a"), firstEvent(ctx, bob, "ann"),
 			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "ann").Publish(ctx, "long") }),
-			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "cy").Publish(ctx, "a") }), startInBlock(bob, "bob"),
+			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "cy").Publish(ctx, "a") }), startInTxn(bob, "bob"),
 			Errand.At(bob, "bob").Start(ctx, "long"), status(bob), Errand.At(ann, "ann").Cancel(ctx),
 			Done.Send(ctx, Errand.At(ann, "ann"), "long"), Stop.Send(ctx, Errand.At(ann, "ann"), "a"),
 			Title.On(c).Set(ctx, "a"), Likes.On(nobody).Add(ctx, 1),

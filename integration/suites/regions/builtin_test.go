@@ -106,7 +106,7 @@ func TestNoBuiltInVariableIsWrittenBesideAnEarlierRelease(t *testing.T) {
 		_, err := eu.eraseLogins(w.principal(w.signIn("Bob"), eu))
 		require.ErrorContains(t, err, "region us has an earlier release")
 
-		eu.awaitTrouble("revocations are not exchanged")
+		eu.awaitWarning("revocations are not exchanged")
 		for _, kind := range []string{"martinelli.logins", "martinelli.revocations"} {
 			_, err := builtIn(kind).At(eu.silos[0], "").Len(w.ctx)
 			require.ErrorContains(t, err, "has yet to take the variable as global")

@@ -71,8 +71,8 @@ func TestASecondClusterUnderOneNameIsAWarningOnBothSides(t *testing.T) {
 				w.awaitTotal(1, us)
 				second := startCopy(t, eu)
 				time.Sleep(time.Minute)
-				second.awaitTrouble(notFetched)
-				us.awaitTrouble(notFetching)
+				second.awaitWarning(notFetched)
+				us.awaitWarning(notFetching)
 
 				// The copy does not displace the original.
 				require.NoError(t, Total.On(us).Add(w.ctx, 100))
@@ -96,8 +96,8 @@ func TestARegionWhoseWritesNobodyFetchesWarns(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 
-		eu.awaitTrouble(notFetched)
-		us.awaitTrouble(notFetching)
+		eu.awaitWarning(notFetched)
+		us.awaitWarning(notFetching)
 		require.NoError(t, us.restart(0, func(c *silo.Config) { c.Region.Addresses = eu.configs[0].Region.Addresses }))
 		eu.awaitHealth()
 		us.awaitHealth()

@@ -119,7 +119,7 @@ func TestARegionConfirmsOnlyWithAllItsSilos(t *testing.T) {
 		done, err := eu.erase("comments", "wine0")
 		require.ErrorIs(t, err, cluster.ErrNotErased)
 		require.Equal(t, []string{"us"}, done.Regions.Unconfirmed)
-		us.awaitTrouble("an erasure of another region is not carried out")
+		us.awaitWarning("an erasure of another region is not carried out")
 
 		done = must(eu.erase("Author", "ada"))
 		require.Equal(t, &cluster.RegionErasure{Linked: []string{"us"}}, done.Regions)
@@ -226,7 +226,7 @@ func TestARegionConfirmsOnlyWhenItsProcessesHaveRetired(t *testing.T) {
 		require.ErrorIs(t, err, cluster.ErrNotErased)
 		require.Equal(t, []string{"us"}, done.Regions.Unconfirmed)
 
-		us.awaitTrouble("an erasure of another region is not carried out")
+		us.awaitWarning("an erasure of another region is not carried out")
 		release()
 		w.eventually("us has confirmed", func() bool { return len(eu.erasuresDue()) == 0 })
 		require.Empty(t, us.filesWith(erasedKey))
@@ -253,7 +253,7 @@ func TestAnErasureLeavesNothingOfAMoveInAnotherRegion(t *testing.T) {
 	})
 }
 
-// Each write of the other key is long enough to make the store write that variable anew.
+// Each write of the other key is long enough to make the store rewrite that variable.
 func TestARegionConfirmsWhileItsFamilyIsWritten(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 1), w.start("us", 1, inDirectory(t))

@@ -67,7 +67,7 @@ func TestARefusedRegionIsNotReady(t *testing.T) {
 		us.destroy()
 		us = w.start("us", 3)
 		us.requireReady(false)
-		us.awaitTrouble("It waits for the writes of eu")
+		us.awaitWarning("It waits for the writes of eu")
 		require.NoError(t, Visits.On(us).Add(w.ctx, 1), "a local variable")
 		short, cancel := context.WithTimeout(w.ctx, 20*time.Second)
 		defer cancel()
@@ -124,10 +124,10 @@ func TestARegionWithoutAnAnswerServesAndWarns(t *testing.T) {
 		eu.comment("first", 1)
 		require.InDelta(t, 5, time.Since(began).Seconds(), 1)
 		eu.requireReady(true)
-		eu.awaitTrouble("no other region answered in time")
+		eu.awaitWarning("no other region answered in time")
 
 		us := w.start("us", 1, secrets(otherSecret))
-		eu.awaitTrouble("a secret in common")
+		eu.awaitWarning("a secret in common")
 		eu.requireReady(true)
 		us.requireReady(false)
 		require.NoError(t, us.restart(0, secrets(secret)))
@@ -235,7 +235,7 @@ func TestNobodyWaitsForALeaderThatReviewsNothing(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		w.start("eu", 1, secrets(otherSecret))
 		us := w.start("us", 3)
-		us.awaitTrouble("It waits for the writes of eu")
+		us.awaitWarning("It waits for the writes of eu")
 		old := (us.leader() + 1) % 3
 		require.NoError(t, us.restart(old, func(c *silo.Config) {
 			c.Region, c.Grains = nil, slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Name() != "visits" })
@@ -264,7 +264,7 @@ func TestARunningClusterStaysReadyWhenItIsLinked(t *testing.T) {
 		w.time.Advance(time.Hour)
 		us.configs[0].Region = settings
 		require.NoError(t, us.restart(0, func(*silo.Config) {}))
-		us.awaitTrouble("It waits for the writes of eu")
+		us.awaitWarning("It waits for the writes of eu")
 		require.True(t, isReady(us.silos[0]))
 
 		_, err := Total.On(us.silos[0]).Value(w.ctx)

@@ -188,8 +188,8 @@ func TestClustersThatAreLinkedLaterKeepTheirPrincipals(t *testing.T) {
 
 		token := w.signIn("Ada")
 		require.Equal(t, both, w.principals(token, eu, us))
-		eu.awaitTrouble("people have different principals")
-		us.awaitTrouble("people have different principals")
+		eu.awaitWarning("people have different principals")
+		us.awaitWarning("people have different principals")
 
 		_, err := eu.eraseLogins(both[0])
 		require.ErrorContains(t, err, "also has the principal "+both[1])

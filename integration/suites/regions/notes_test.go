@@ -124,8 +124,8 @@ func TestClockSkewIsAWarningInBothRegions(t *testing.T) {
 		require.NotContains(t, w.logged(), "its clock")
 
 		skew.Store(int64(3 * time.Second))
-		eu.awaitTrouble("us: its clock is ahead of this region's. They differ by at least 3.0 s")
-		us.awaitTrouble("eu: its clock is behind this region's")
+		eu.awaitWarning("us: its clock is ahead of this region's. They differ by at least 3.0 s")
+		us.awaitWarning("eu: its clock is behind this region's")
 		require.NoError(t, Total.On(us).Add(w.ctx, 1))
 		w.awaitTotal(1, eu)
 

@@ -53,9 +53,10 @@ type Card struct {
 // Author writes comments.
 type Author interface {
 	grains.Keyed[string]
-	// Comment adds a comment on a wine and counts it, in one block. It returns how many this author has written in this region.
+	// Comment adds a comment on a wine and counts it, in one transaction. It returns how many this author has written in this
+	// region.
 	Comment(ctx context.Context, wine, text string) (int, error)
-	// Tag adds a tag outside of blocks, and reports whether it then reads it.
+	// Tag adds a tag outside of transactions, and reports whether it then reads it.
 	Tag(ctx context.Context, tag string) (bool, error)
 	// TagAndFail adds a tag, and then returns an error.
 	TagAndFail(ctx context.Context, tag string) error

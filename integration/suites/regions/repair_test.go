@@ -23,7 +23,7 @@ const settleTime = 2 * time.Minute
 // requireRepair waits until a region says that it repairs itself, and then until it has all comments.
 func (r *region) requireRepair(wines int) {
 	r.w.t.Helper()
-	r.awaitTrouble("may have lost replicas")
+	r.awaitWarning("may have lost replicas")
 	require.Less(r.w.t, r.wines(), wines)
 	require.Equal(r.w.t, "catching up", r.status().Region.Links[0].State)
 
@@ -147,7 +147,7 @@ func TestNoStatesAreSentWhileTheirOnlyReplicaIsDown(t *testing.T) {
 		}
 
 		close(replaced)
-		us.awaitTrouble("all replicas of a variable may be down")
+		us.awaitWarning("all replicas of a variable may be down")
 		require.NoError(t, eu.startSilo(down))
 		w.awaitTotal(40, us)
 		require.Equal(t, 40, us.wines())

@@ -218,7 +218,7 @@ func TestRevocationsBeforeTheFirstContactArriveLater(t *testing.T) {
 					require.NoError(t, eu.silos[0].Revoke(w.ctx, fmt.Sprint(i)))
 				}
 
-				eu.awaitTrouble("revocations are not exchanged")
+				eu.awaitWarning("revocations are not exchanged")
 				w.heal()
 				w.awaitEnd(bob)
 				eu.awaitHealth()

@@ -150,14 +150,14 @@ func TestAConflictOfSchemasIsAWarningBeforeAnyWrite(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu := w.start("eu", 1, withBuild(cents.Grains()))
 		us := w.start("us", 1, withBuild(stock.Grains()))
-		us.awaitTrouble(conflict)
-		eu.awaitTrouble("is stored as Stock, and this build takes it for Cents")
+		us.awaitWarning(conflict)
+		eu.awaitWarning("is stored as Stock, and this build takes it for Cents")
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 		w.awaitTotal(1, us)
 
 		w.cut("eu", "us")
 		us.deploy(stock.Grains())
-		us.awaitTrouble(conflict)
+		us.awaitWarning(conflict)
 	})
 }
 
@@ -242,8 +242,8 @@ func TestAFieldThatARegionLacksIsNotWritten(t *testing.T) {
 		requireRefused := func() {
 			t.Helper()
 			for _, s := range eu.silos {
-				inBlock := txn.Atomic(w.ctx, s, func(ctx context.Context) error { return tag(ctx, s) })
-				for _, err := range []error{tag(w.ctx, s), inBlock} {
+				txnErr := txn.Atomic(w.ctx, s, func(ctx context.Context) error { return tag(ctx, s) })
+				for _, err := range []error{tag(w.ctx, s), txnErr} {
 					require.ErrorAs(t, err, new(*variable.NotEverywhere))
 					require.ErrorContains(t, err, "cards (field 3)")
 					require.ErrorContains(t, err, "silos in region us")

@@ -31,8 +31,8 @@ func (r *region) awaitHealth() {
 	})
 }
 
-// awaitTrouble waits until a trouble of the region, with its next step, has a text.
-func (r *region) awaitTrouble(text string) {
+// awaitWarning waits until a health warning of the region, including its next step, contains text.
+func (r *region) awaitWarning(text string) {
 	r.w.t.Helper()
 	r.w.eventually("a trouble says: "+text, func() bool {
 		return slices.ContainsFunc(r.status().Troubles, func(t cluster.Trouble) bool {
@@ -79,8 +79,8 @@ func TestEachSiloShowsTheLinks(t *testing.T) {
 		require.Contains(t, report.Warnings, link.Problem)
 		require.InDelta(t, 31, link.Lag, 2)
 		require.Len(t, report.Warnings, 2, "of the link, once, and of the log")
-		eu.awaitTrouble("siloctl remove-region")
-		eu.awaitTrouble("near its bound")
+		eu.awaitWarning("siloctl remove-region")
+		eu.awaitWarning("near its bound")
 		for _, s := range eu.silos {
 			metrics := monitored(s, "/metrics")
 			require.Contains(t, metrics, `martinelli_region_link_up{region="us"} 0`)
@@ -141,7 +141,7 @@ func TestAPausedLinkNamesItsCure(t *testing.T) {
 			simulated(t, "eu us", func(t *testing.T, w *world) {
 				eu := w.start("eu", 1, without("motto"))
 				pause(w, eu)
-				eu.awaitTrouble(cure)
+				eu.awaitWarning(cure)
 				report := eu.status()
 				require.Equal(t, "paused", report.Region.Links[0].State)
 				require.Contains(t, strings.Join(report.Warnings, "\n"), cure)
@@ -159,7 +159,7 @@ func TestARegionIsRemovedAndLinkedAgain(t *testing.T) {
 		require.ErrorContains(t, eu.operator.RemoveRegion(w.ctx, "asia"), "knows no other region of that name")
 		require.NoError(t, eu.operator.RemoveRegion(w.ctx, "us"))
 		eu.comment("eu", 2)
-		us.awaitTrouble("has removed region")
+		us.awaitWarning("has removed region")
 		eu.awaitHealth()
 		require.Equal(t, "removed", eu.status().Region.Links[0].State)
 		require.Zero(t, eu.status().Region.LogBytes)
@@ -189,10 +189,10 @@ func TestAGlobalFamilyIsDropped(t *testing.T) {
 
 		eu.stop(0)
 		require.NoError(t, eu.restart(0, without("comments")))
-		eu.awaitTrouble("comments: this global variable is in no build")
+		eu.awaitWarning("comments: this global variable is in no build")
 		w.cut("us", "asia")
 		asia := w.start("asia", 1, without("comments"))
-		asia.awaitTrouble("siloctl drop-global")
+		asia.awaitWarning("siloctl drop-global")
 
 		require.NoError(t, eu.operator.DropGlobal(w.ctx, "comments"))
 		w.awaitTotal(40, asia)

@@ -326,7 +326,7 @@ func TestATokenWaitsForTheCallersWrites(t *testing.T) {
 	})
 }
 
-// The receiver's messages are smaller than the block. Only Raft carries it there.
+// The receiver's messages are smaller than the transaction. Only Raft carries it there.
 func TestTheLargestBlock(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu := w.start("eu", 1, func(c *silo.Config) { c.MaxMessage = 3 << 20 })

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the grain for kit_test.go, which follows Orleans' transaction test kit. The three states of a cell must
-// always be equal, so a block that commits in part shows.
+// This file has the grain for kit_test.go, which follows Orleans' transaction test kit. The three states of a cell must always be
+// equal, which reveals a transaction that commits only in part.
 
 // Refusal is the error of a cell that has changed its states and then fails.
 type Refusal struct{ Cell string }
@@ -22,11 +22,12 @@ func (r *Refusal) Error() string { return "cell " + r.Cell + " refuses" }
 // Cell has three states, which always change together.
 type Cell interface {
 	grains.Keyed[string]
-	// Add adds to each state. Then it fails, panics or ends its activation, if it is told to. "only deactivate" begins no block.
+	// Add adds to each state. Then it fails, panics or ends its activation, if it is told to. "only deactivate" begins no
+	// transaction.
 	Add(ctx context.Context, n int64, then string) error
 	//grain:readonly
 	Get(ctx context.Context) ([]int64, error)
-	// AddAll adds to the cells at the same time, in one block. They may include this one.
+	// AddAll adds to the cells at the same time, in one transaction. They may include this one.
 	AddAll(ctx context.Context, cells []string, n int64) error
 }
 

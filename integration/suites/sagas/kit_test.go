@@ -1,7 +1,7 @@
 package sagas
 
-// The behaviours that Orleans' transaction test kit asks for (Orleans.Transactions.TestKit.Base/TestRunners). Where atomic
-// blocks differ on purpose, the test says so. Each TestKit runs with one ledger and with several.
+// The behaviours that Orleans' transaction test kit asks for (Orleans.Transactions.TestKit.Base/TestRunners). Where Martinelli's
+// transactions differ on purpose, the test says so. Each TestKit runs with one ledger and with several.
 //
 //	runner                      what it asks for                          our tests
 //	GoldenPath                  reads and writes of one grain or many     TestKitGoldenPath
@@ -9,8 +9,8 @@ package sagas
 //	                            calls that nobody waits for               TestKitOrphanCalls, TestKitOrphanCallsThatAreOnTheirWay
 //	TransactionConcurrency      a shared grain, a chain, a tree           TestKitConcurrency
 //	ExclusiveLock               many read one grain, and then write it    TestKitReadThenWrite
-//	Consistency                 random blocks are serializable            TestKitConsistency; under faults: integration/search/chaos
-//	Scoped (formerly Framed)    blocks of clients, and nested ones        TestKitScopes, TestKitGoldenPath, TestKitGrainFaults
+//	Consistency                 random transactions are serializable      TestKitConsistency; under faults: integration/search/chaos
+//	Scoped (formerly Framed)    client and nested transactions            TestKitScopes, TestKitGoldenPath, TestKitGrainFaults
 //	Disabled                    a refusal without an effect               TestKitDisabled
 //	TransactionRecovery         a silo stops or is killed under load      TestKitRecovery
 //	ControlledFaultInjection    a grain is deactivated at each step       TestKitDeactivation
@@ -53,7 +53,7 @@ func kit(t *testing.T, test func(t *testing.T, b *bench)) {
 	}
 }
 
-// slow delays all messages between silos, so that blocks overlap.
+// slow delays all messages between silos, so that transactions overlap.
 func (b *bench) slow(d time.Duration) {
 	for i := range 9 {
 		b.Delay(i/3, i%3, d)
@@ -98,7 +98,7 @@ func TestKitGoldenPath(t *testing.T) {
 			}
 			return GetCell(b, key).Add(ctx, was[0], "")
 		}
-		for round := range 5 { // read, write, read, write in each block
+		for round := range 5 { // read, write, read, write in each transaction
 			require.NoError(t, txn.Atomic(ctx, b, func(ctx context.Context) error {
 				return together(many, func(key string) error { return errors.Join(double(ctx, key), double(ctx, key)) })
 			}))
@@ -149,8 +149,8 @@ func TestKitGrainFaults(t *testing.T) {
 	})
 }
 
-// Orleans aborts a transaction that has not waited for one of its calls. A block commits what was answered before its function
-// returned. The late call fails, leaves nothing, and keeps no lock.
+// Orleans aborts a transaction that has not waited for one of its calls. Here, a transaction commits the calls that were answered
+// before its atomic block returned. The late call fails, leaves nothing, and keeps no lock.
 func TestKitOrphanCalls(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
 		late := make(chan error, 1)
@@ -199,7 +199,7 @@ func TestKitOrphanCallsThatAreOnTheirWay(t *testing.T) {
 
 func TestKitConcurrency(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
-		for shape, blocks := range map[string][]string{
+		for shape, pairs := range map[string][]string{
 			"shared": {"as", "bs"},
 			"chain":  {"ab", "bc", "cd", "de"},
 			"tree":   {"ab", "cd", "bc"},
@@ -207,7 +207,7 @@ func TestKitConcurrency(t *testing.T) {
 		} {
 			want := map[string]int64{}
 			var all sync.WaitGroup
-			for _, pair := range blocks {
+			for _, pair := range pairs {
 				keys := []string{shape + pair[:1], shape + pair[1:]}
 				want[keys[0]] += 10
 				want[keys[1]] += 10
@@ -227,7 +227,7 @@ func TestKitConcurrency(t *testing.T) {
 	})
 }
 
-// Orleans fails some of these blocks unless their reads ask for an exclusive lock. Here all of them commit.
+// Orleans fails some of these transactions unless their reads ask for an exclusive lock. Here all of them commit.
 func TestKitReadThenWrite(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
 		b.slow(time.Millisecond)
@@ -255,7 +255,8 @@ func TestKitReadThenWrite(t *testing.T) {
 	})
 }
 
-// Cells are deactivated between blocks, in a block's own call, and at each moment of a block. It commits once all the same.
+// Cells are deactivated between transactions, in a transaction's own call, and at each moment of a transaction. It commits once
+// all the same.
 func TestKitDeactivation(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
 		ctx := t.Context()
@@ -294,8 +295,8 @@ func TestKitDeactivation(t *testing.T) {
 	})
 }
 
-// Blocks read and increment random cells, in turn or at once, and some fail in the end. The value of a cell is its version. So
-// the blocks are serializable if they can be replayed one by one, each when all cells have the versions that it saw.
+// Transactions read and increment random cells, in turn or at once, and some fail in the end. The value of a cell is its version.
+// So the transactions are serializable if they can be replayed one by one, each when all cells have the versions that it saw.
 func TestKitConsistency(t *testing.T) {
 	type access struct {
 		writes bool
@@ -312,14 +313,14 @@ func TestKitConsistency(t *testing.T) {
 			r := rand.New(rand.NewPCG(1, uint64(n)))
 			all.Go(func() {
 				for range 20 {
-					block := map[string]*access{}
+					transaction := map[string]*access{}
 					reads := r.IntN(3) == 0
 					atOnce := r.IntN(2) == 0
 					fails := r.IntN(6) == 0
 
 					var order []string
 					for _, i := range r.Perm(len(keys))[:2+r.IntN(2)] {
-						order, block[keys[i]] = append(order, keys[i]), &access{writes: !reads && r.IntN(2) == 0}
+						order, transaction[keys[i]] = append(order, keys[i]), &access{writes: !reads && r.IntN(2) == 0}
 					}
 
 					run := txn.AtomicValue[int]
@@ -334,8 +335,8 @@ func TestKitConsistency(t *testing.T) {
 								return err
 							}
 
-							block[key].saw = was[0]
-							if block[key].writes {
+							transaction[key].saw = was[0]
+							if transaction[key].writes {
 								return GetCell(at, key).Add(ctx, 1, "")
 							}
 
@@ -348,7 +349,7 @@ func TestKitConsistency(t *testing.T) {
 
 						for i := 0; !atOnce && err == nil && i < len(order); i++ {
 							err = visit(order[i])
-							time.Sleep(5 * time.Millisecond) // other blocks may commit meanwhile
+							time.Sleep(5 * time.Millisecond) // other transactions may commit meanwhile
 						}
 
 						if err == nil && fails {
@@ -362,7 +363,7 @@ func TestKitConsistency(t *testing.T) {
 						assert.ErrorIs(t, err, ErrDeclined)
 					} else if assert.NoError(t, err) {
 						mu.Lock()
-						history = append(history, block)
+						history = append(history, transaction)
 						mu.Unlock()
 					}
 				}
@@ -372,9 +373,9 @@ func TestKitConsistency(t *testing.T) {
 		all.Wait()
 		versions := map[string]int64{}
 
-		// A block is next if it saw the present versions, and replaces none that another has yet to see.
-		isNext := func(block map[string]*access) bool {
-			for key, a := range block {
+		// A transaction is next if it saw the present versions, and replaces none that another has yet to see.
+		isNext := func(transaction map[string]*access) bool {
+			for key, a := range transaction {
 				needs := func(other map[string]*access) bool {
 					o := other[key]
 					return o != nil && o != a && o.saw == a.saw
@@ -407,8 +408,9 @@ func TestKitConsistency(t *testing.T) {
 	})
 }
 
-// Orleans can begin an independent transaction inside another. An inner block joins the outer one instead, so its error undoes
-// nothing until the outer function returns it. A block under a context from outside of the other is independent.
+// Orleans can begin an independent transaction inside another. Here, an inner transaction joins the outer one instead, so its
+// error undoes nothing until the outer function returns it. A transaction under a context from outside of the other is
+// independent.
 func TestKitScopes(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
 		outside := t.Context()
@@ -428,7 +430,7 @@ func TestKitScopes(t *testing.T) {
 	})
 }
 
-// Blocks cannot be switched off. They are unavailable without a majority, and say so without an effect.
+// Transactions cannot be switched off. They are unavailable without a majority, and say so without an effect.
 func TestKitDisabled(t *testing.T) {
 	kit(t, func(t *testing.T, b *bench) {
 		all := cells("c", 8)
@@ -445,8 +447,8 @@ func TestKitDisabled(t *testing.T) {
 	})
 }
 
-// Groups of cells are changed all the time while a silo ends. Each group's cells stay equal, count exactly the blocks that
-// have committed, and take new blocks afterwards.
+// Groups of cells are changed all the time while a silo ends. Each group's cells stay equal, count exactly the transactions that
+// have committed, and take new transactions afterwards.
 func TestKitRecovery(t *testing.T) {
 	for name, end := range map[string]func(b *bench){
 		"killed":  func(b *bench) { b.Kill(1) },

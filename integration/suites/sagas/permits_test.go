@@ -82,7 +82,7 @@ func (p *permitScene) getsPermit(id string) {
 	require.Contains(p.t, p.of(id), "pay")
 }
 
-func (b *bench) troubles() []cluster.Trouble {
+func (b *bench) warnings() []cluster.Trouble {
 	report, err := b.Operator().Inspect(b.t.Context(), cluster.Inspection{})
 	require.NoError(b.t, err)
 
@@ -171,7 +171,7 @@ func TestALongAttemptKeepsItsPermit(t *testing.T) {
 
 		b.Advance(6*time.Minute + 30*time.Second)
 		require.Empty(t, b.of("waiter"))
-		require.Empty(t, b.troubles())
+		require.Empty(t, b.warnings())
 
 		p.getsPermit("waiter")
 	})
@@ -186,14 +186,14 @@ func TestAPermitThatCannotBeCheckedIsAHealthWarning(t *testing.T) {
 		p.withoutLink(func() {})
 
 		time.Sleep(6*time.Minute + 30*time.Second)
-		troubles := b.troubles()
-		require.Len(t, troubles, 1)
-		require.Equal(t, "runs wait for a concurrency limit whose permit may be lost", troubles[0].What)
-		require.Contains(t, troubles[0].Cause, p.id)
+		warnings := b.warnings()
+		require.Len(t, warnings, 1)
+		require.Equal(t, "runs wait for a concurrency limit whose permit may be lost", warnings[0].What)
+		require.Contains(t, warnings[0].Cause, p.id)
 
 		time.Sleep(time.Minute)
 		p.getsPermit("waiter")
-		require.Empty(t, b.troubles())
+		require.Empty(t, b.warnings())
 	})
 }
 

@@ -44,7 +44,7 @@ func TestARunStartsOnceAndWithItsBlock(t *testing.T) {
 	with(t, 1, nil, func(t *testing.T, b *bench) {
 		ctx := t.Context()
 		run := Travel.At(b, "a")
-		inBlock := func(end error) error {
+		inTxn := func(end error) error {
 			return txn.Atomic(ctx, b, func(ctx context.Context) error {
 				require.NoError(t, run.Start(ctx, Trip{}))
 				_, err := run.Wait(ctx)
@@ -55,13 +55,13 @@ func TestARunStartsOnceAndWithItsBlock(t *testing.T) {
 				return end
 			})
 		}
-		require.ErrorIs(t, inBlock(errLost), errLost)
+		require.ErrorIs(t, inTxn(errLost), errLost)
 
 		_, err := run.Wait(ctx)
 		require.ErrorIs(t, err, txn.ErrNoRun)
 		require.ErrorIs(t, run.Cancel(ctx), txn.ErrNoRun)
 
-		require.NoError(t, inBlock(nil))
+		require.NoError(t, inTxn(nil))
 		for range 2 {
 			b.start(Travel, "a", Trip{Fails: "room"})
 			time.Sleep(time.Second)

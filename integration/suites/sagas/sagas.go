@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the sagas of the tests. A step that is an atomic block writes its name into a Diary. A step that is a call
-// sends a request through a Gate to the World, which the test implements. So a test sees which steps and compensations have
-// run, and how often.
+// This file has the sagas of the tests. A step that is a transaction writes its name into a Diary. A step that is a call sends a
+// request through a Gate to the World, which the test implements. So a test sees which steps and compensations have run, and how
+// often.
 
 //go:generate go tool grainc .
 
@@ -32,7 +32,7 @@ type Trip struct {
 // Approved is a signal with the name of who approves.
 var Approved = txn.Signal[string]("approved")
 
-// Travel has two blocks and two calls with compensations, and a last block.
+// Travel has two transactions and two calls with compensations, and a last transaction.
 var Travel = txn.Saga("travel",
 	txn.Step(seat, unseat), txn.Call(pay, refund), txn.Step(room, unroom), txn.Call(mail, unmail), txn.Step(confirm, nil))
 
@@ -90,7 +90,7 @@ type Request struct{ Run, What, Key, StepKey string }
 type World interface {
 	// Serve answers a request.
 	Serve(ctx context.Context, r Request) error
-	// Noted is told when a block has written into a diary, before the block commits.
+	// Noted is told when a transaction has written into a diary, before the transaction commits.
 	Noted(ctx context.Context, run, what string)
 }
 
@@ -110,7 +110,7 @@ func newGate(world World) *gate { return &gate{world: world} }
 
 func (g *gate) Ask(ctx context.Context, r Request) error { return g.world.Serve(ctx, r) }
 
-// Diary keeps what the blocks of one run have done.
+// Diary keeps what the transactions of one run have done.
 type Diary interface {
 	grains.Keyed[string]
 	Note(ctx context.Context, what string) error

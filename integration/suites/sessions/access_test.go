@@ -49,7 +49,7 @@ func testEverythingIsAuthorized(t *testing.T, ledgers int) {
 	})
 
 	ctx, alice, caller, bob := f.ctx, f.connect("alice", f.urls[0]), f.connect("caller", f.urls[0]), f.connect("bob", f.urls[0])
-	block := func(c grains.Caller, do func(context.Context) error) error { return txn.Atomic(ctx, c, do) }
+	inTxn := func(c grains.Caller, do func(context.Context) error) error { return txn.Atomic(ctx, c, do) }
 	for i := range spread {
 		add := func(c grains.Caller) func(context.Context) error {
 			return func(ctx context.Context) error {
@@ -60,17 +60,17 @@ func testEverythingIsAuthorized(t *testing.T, ledgers int) {
 
 		for name, try := range map[string]func(c grains.Caller) error{
 			"call":  func(c grains.Caller) error { return add(c)(ctx) },
-			"block": func(c grains.Caller) error { return block(c, add(c)) },
+			"block": func(c grains.Caller) error { return inTxn(c, add(c)) },
 			"write": func(c grains.Caller) error { return bank.Sent.At(c, account(i)).Add(ctx, 1) },
 			"write in a block": func(c grains.Caller) error {
-				return block(c, func(ctx context.Context) error { return bank.Sent.At(c, account(i)).Add(ctx, 1) })
+				return inTxn(c, func(ctx context.Context) error { return bank.Sent.At(c, account(i)).Add(ctx, 1) })
 			},
 			"read": func(c grains.Caller) error {
 				_, err := bank.Sent.At(c, account(i)).Value(ctx)
 				return err
 			},
 			"read in a block": func(c grains.Caller) error {
-				return block(c, func(ctx context.Context) error {
+				return inTxn(c, func(ctx context.Context) error {
 					_, err := bank.Sent.At(c, account(i)).Value(ctx)
 					return err
 				})
@@ -91,7 +91,7 @@ func testEverythingIsAuthorized(t *testing.T, ledgers int) {
 		}
 
 		require.NoError(t, add(caller)(ctx))
-		require.ErrorIs(t, block(caller, add(caller)), grains.ErrDenied, "it may call, but not change grains in its own block")
+		require.ErrorIs(t, inTxn(caller, add(caller)), grains.ErrDenied, "it may call, but not change grains in its own block")
 		require.EqualValues(t, 3, must(GetDesk(alice, int64(i)).Sum(ctx)))
 	}
 }
@@ -115,7 +115,7 @@ func TestIDsAndBlocksOfOthersAreRefused(t *testing.T) {
 	_, err = bob.ask(session.ServiceCalls, protocol.Request{Body: make([]byte, 2<<20)})
 	require.ErrorIs(t, err, grains.ErrTooLarge)
 
-	// Anybody may ask about a block of a silo. A question far ahead must not make the ledger forget the others.
+	// Anybody may ask about a transaction of a silo. A question far ahead must not make the ledger forget the others.
 	var id txn.ID
 	s := f.silos[0]
 	require.NoError(t, txn.Atomic(ctx, s, func(ctx context.Context) error {

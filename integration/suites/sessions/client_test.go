@@ -179,11 +179,11 @@ func testVariablesAndViews(t *testing.T, w way) {
 
 func TestBlocks(t *testing.T) {
 	withLedgers(t, func(t *testing.T, ledgers int) {
-		bothWays(t, func(t *testing.T, w way) { testBlocks(t, w.start(t, 3, silo.Config{Ledgers: ledgers})) })
+		bothWays(t, func(t *testing.T, w way) { testTransactions(t, w.start(t, 3, silo.Config{Ledgers: ledgers})) })
 	})
 }
 
-func testBlocks(t *testing.T, f *fixture) {
+func testTransactions(t *testing.T, f *fixture) {
 	ctx, c := f.ctx, f.connect("alice", f.urls[0])
 	clients := []grains.Caller{c, f.connect("bob", f.urls[1]), f.silos[2], c}
 	var all sync.WaitGroup
@@ -256,10 +256,10 @@ func testBlocks(t *testing.T, f *fixture) {
 // A call that the function gives up may have run or not. The attempt must not commit.
 func TestBlockRunsAgainAfterCallOfUnknownFate(t *testing.T) {
 	t.Parallel()
-	bothWays(t, testBlockRunsAgainAfterCallOfUnknownFate)
+	bothWays(t, testTxnRunsAgainAfterCallInDoubt)
 }
 
-func testBlockRunsAgainAfterCallOfUnknownFate(t *testing.T, w way) {
+func testTxnRunsAgainAfterCallInDoubt(t *testing.T, w way) {
 	f := w.start(t, 1, silo.Config{})
 	c := f.connect("alice", f.urls[0])
 	attempts := 0

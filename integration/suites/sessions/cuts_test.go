@@ -64,7 +64,7 @@ func testCutInTheMiddleOfACall(t *testing.T, w way) {
 	require.EqualValues(t, 500, count)
 }
 
-// A caller who is told that a call did not run will make it anew.
+// A caller who is told that a call did not run will make it again.
 func TestALaterTryDoesNotHideAnEarlierOne(t *testing.T) {
 	t.Parallel()
 	bothWays(t, testALaterTryDoesNotHideAnEarlierOne)
@@ -110,9 +110,9 @@ func testALaterTryDoesNotHideAnEarlierOne(t *testing.T, w way) {
 	require.ErrorIs(t, err, grains.ErrDenied, "a read leaves nothing in doubt")
 }
 
-func TestCutInTheMiddleOfABlock(t *testing.T) { withLedgers(t, testCutInTheMiddleOfABlock) }
+func TestCutInTheMiddleOfABlock(t *testing.T) { withLedgers(t, testCutDuringTxn) }
 
-func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
+func testCutDuringTxn(t *testing.T, ledgers int) {
 	var atDecision atomic.Pointer[func()]
 	f := start(t, 3, silo.Config{Ledgers: ledgers, Authorize: func(_ context.Context, c grains.Call) error {
 		if c.Method == "" {
@@ -140,7 +140,8 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 	// The link is cut when the silo has the decision. The client asks either before or after that is submitted.
 	var sum int64
 	for _, asksFirst := range []bool{true, false} {
-		// The block cannot run again without its link. So it must not build on a version of the last one, which may still fail.
+		// The transaction cannot run again without its link. So it must not build on a version of the last one, which may still
+		// fail.
 		require.Equal(t, sum, must(d.Add(ctx, 0)))
 		submit := make(chan struct{})
 		err = txn.Atomic(ctx, r, func(ctx context.Context) error {

@@ -33,7 +33,7 @@ type Bell interface {
 // Desk keeps a sum.
 type Desk interface {
 	grains.Keyed[int64]
-	// Add adds to the sum in a block, and returns the sum.
+	// Add adds to the sum in a transaction, and returns the sum.
 	Add(ctx context.Context, n int64) (int64, error)
 	// AddAgain is Add, and may be repeated.
 	//grain:idempotent

@@ -103,7 +103,7 @@ func TestQuestionsOfClientsEndNoBlockOfASilo(t *testing.T) {
 				askers := []grains.Caller{online(t, c, "bob"), c}
 				var id txn.ID
 				runs := 0
-				block := func(ask bool) {
+				runTxn := func(ask bool) {
 					require.NoError(t, txn.Atomic(ctx, s, func(inside context.Context) error {
 						runs, id = runs+1, wire.BlockOf(inside).BlockID()
 						for _, ahead := range []uint64{0, 1, 65_000, 130_000} {
@@ -121,8 +121,8 @@ func TestQuestionsOfClientsEndNoBlockOfASilo(t *testing.T) {
 					}))
 				}
 
-				block(true)
-				block(false)
+				runTxn(true)
+				runTxn(false)
 				require.Equal(t, 2, runs)
 
 				for _, by := range askers {

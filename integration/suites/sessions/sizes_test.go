@@ -104,7 +104,7 @@ func piped(t *testing.T, s *silo.Silo) (_ *session.Session, open chan struct{}) 
 }
 
 func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
-	handIn := func(changes, key int) device.Message {
+	push := func(changes, key int) device.Message {
 		h := &commit.HandIn{Device: 1}
 		id := wire.NewID("sessions.numbers", strings.Repeat("k", key))
 		for n := range changes {
@@ -128,12 +128,12 @@ func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
 			message device.Message
 			ends    string // empty if it is answered
 		}{
-			"the most changes":      {handIn(device.MaxChanges, 300), ""},
-			"the longest name":      {handIn(1, 4096-len("sessions.numbers")), ""},
+			"the most changes":      {push(device.MaxChanges, 300), ""},
+			"the longest name":      {push(1, 4096-len("sessions.numbers")), ""},
 			"the most variables":    {fetch(device.MaxWants, 4000), ""},
-			"too many changes":      {handIn(device.MaxChanges+1, 1), "more than 512 changes"},
-			"a long key":            {handIn(1, 5000), "the name of a variable"},
-			"a name for every one":  {handIn(device.MaxChanges, 4000), "those of a hand-in"},
+			"too many changes":      {push(device.MaxChanges+1, 1), "more than 512 changes"},
+			"a long key":            {push(1, 5000), "the name of a variable"},
+			"a name for every one":  {push(device.MaxChanges, 4000), "those of a hand-in"},
 			"too many variables":    {fetch(device.MaxWants+1, 1), "more than 256 variables"},
 			"a long kind":           {fetch(2, 5000), "the name of a variable"},
 			"too many are released": {device.Message{Release: make([]wire.ID, 1000)}, "variables to release"},

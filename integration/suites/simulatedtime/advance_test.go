@@ -29,7 +29,7 @@ func simulate(t *testing.T, config graintest.Config, test func(t *testing.T, c *
 
 var three = graintest.Config{Silos: 3}
 
-// soon is how long the blocks of one piece of work may take.
+// soon is how long the transactions of one piece of work may take.
 const soon = 250 * time.Millisecond
 
 func entries(t *testing.T, c grains.Caller, name string) []Entry {

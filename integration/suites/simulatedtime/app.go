@@ -29,7 +29,7 @@ type Entry struct {
 //grain:kind diary.Diary
 type Diary interface {
 	grains.Keyed[string]
-	// Note adds an entry, a tag and an event of News, in one block.
+	// Note adds an entry, a tag and an event of News, in one transaction.
 	Note(ctx context.Context, what string) error
 	Entries(ctx context.Context) ([]Entry, error)
 	//grain:reminder

@@ -143,7 +143,7 @@ func TestTheTroubleOfPublishingEndsWithTheOutage(t *testing.T) {
 	require.NoError(t, err)
 	events := &ailing{EventLog: log}
 	atDesk(t, graintest.Config{Silos: 1, Streams: events}, nil, func(t *testing.T, d *desk) {
-		const trouble = "events cannot be published"
+		const warning = "events cannot be published"
 		failDuring := func(fault *atomic.Bool) {
 			fault.Store(true)
 			for range 2 {
@@ -153,15 +153,15 @@ func TestTheTroubleOfPublishingEndsWithTheOutage(t *testing.T) {
 			}
 
 			time.Sleep(20 * time.Second)
-			require.Contains(t, d.warnings(), trouble)
+			require.Contains(t, d.warnings(), warning)
 			fault.Store(false)
 			time.Sleep(5 * time.Second)
 		}
 
 		failDuring(&events.away)
-		require.NotContains(t, d.warnings(), trouble)
+		require.NotContains(t, d.warnings(), warning)
 		failDuring(&events.full)
-		require.Contains(t, d.warnings(), trouble, "a stream that can be read may still refuse events")
+		require.Contains(t, d.warnings(), warning, "a stream that can be read may still refuse events")
 	})
 }
 
@@ -170,7 +170,7 @@ func TestTheTroubleOfPublishingEndsWhenAnotherSiloPublishes(t *testing.T) {
 	require.NoError(t, err)
 	events := &ailing{EventLog: log}
 	atDesk(t, graintest.Config{Silos: 2, Streams: events}, nil, func(t *testing.T, d *desk) {
-		const trouble = "events cannot be published"
+		const warning = "events cannot be published"
 		failDuring := func(fault *atomic.Bool) {
 			fault.Store(true)
 			for range 2 {
@@ -183,15 +183,15 @@ func TestTheTroubleOfPublishingEndsWhenAnotherSiloPublishes(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			require.NoError(t, inbox.News.On(d.Silo(1)).Publish(t.Context(), "stored"))
 			time.Sleep(20 * time.Second)
-			require.Contains(t, d.warnings(), trouble, "the next publish of this silo may time out too")
+			require.Contains(t, d.warnings(), warning, "the next publish of this silo may time out too")
 
 			time.Sleep(20 * time.Second)
 		}
 
 		failDuring(&events.silent)
-		require.NotContains(t, d.warnings(), trouble)
+		require.NotContains(t, d.warnings(), warning)
 		failDuring(&events.full)
-		require.Contains(t, d.warnings(), trouble, "a stream may refuse one silo alone")
+		require.Contains(t, d.warnings(), warning, "a stream may refuse one silo alone")
 	})
 }
 

@@ -226,9 +226,9 @@ func TestAGrainThatCannotActivateHoldsUpOnlyItself(t *testing.T) {
 
 // Both sorts of subscription give an event up, and get it again on an administrator's order, after it has expired.
 func TestADeadLetterIsRetried(t *testing.T) {
-	var mended atomic.Bool
+	var fixed atomic.Bool
 	do := func(ctx context.Context, _, text string) error {
-		if text == "bad" && !mended.Load() || stream.Retried(ctx) != (text == "bad" && mended.Load()) {
+		if text == "bad" && !fixed.Load() || stream.Retried(ctx) != (text == "bad" && fixed.Load()) {
 			return errBad
 		}
 		return nil
@@ -245,7 +245,7 @@ func TestADeadLetterIsRetried(t *testing.T) {
 		require.Len(t, all, 2)
 		require.Equal(t, []string{"OnJob", "onTip"}, []string{all[0].Method, all[1].Method})
 
-		mended.Store(true)
+		fixed.Store(true)
 		require.NoError(t, d.Silo(0).RetryDeadLetters(t.Context(), all[0].ID, all[1].ID))
 		time.Sleep(5 * time.Second)
 		require.Equal(t, []string{"good", "bad"}, d.got(worker))
@@ -254,7 +254,7 @@ func TestADeadLetterIsRetried(t *testing.T) {
 	})
 }
 
-// The grain leaves memory between its tries, again and again, and each activation subscribes anew.
+// The grain leaves memory between its attempts, again and again, and each activation subscribes again.
 func TestASubscriptionCountsTriesAcrossActivations(t *testing.T) {
 	fails := func(_ context.Context, _, text string) error {
 		if text == "bad" {

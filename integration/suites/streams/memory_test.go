@@ -73,7 +73,7 @@ func TestStreams(t *testing.T) {
 	})
 }
 
-// What an atomic block publishes is there if it commits, once, and not at all if it does not.
+// An event that a transaction publishes appears exactly once if the transaction commits, and not at all otherwise.
 func TestPublishingInBlocks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

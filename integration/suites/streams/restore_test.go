@@ -128,8 +128,8 @@ func TestABackupHasTheEventsAndStates(t *testing.T) {
 	r, err := cluster.Inspect(ctx, cluster.Config{Silos: restored.Addr()}, cluster.Inspection{})
 	require.NoError(t, err)
 
-	for _, trouble := range r.Troubles {
-		require.NotRegexp(t, "older|empty", trouble.What)
+	for _, warning := range r.Troubles {
+		require.NotRegexp(t, "older|empty", warning.What)
 	}
 
 	stop(restored, joined)

@@ -34,7 +34,7 @@ func (f *fan) OnActivate(context.Context) error {
 
 func (f *fan) onTip(_ context.Context, text string, at stream.Position) error {
 	c := f.club
-	if text == "bad" && !c.mended.Load() {
+	if text == "bad" && !c.fixed.Load() {
 		c.failures.Add(1)
 		if c.leaves {
 			grains.Deactivate(f)
@@ -67,7 +67,7 @@ type club struct {
 	active   atomic.Pointer[fan]
 	last     atomic.Uint64
 	failures atomic.Int64
-	mended   atomic.Bool
+	fixed    atomic.Bool
 
 	mu    sync.Mutex
 	taken []string
@@ -113,7 +113,7 @@ func TestAFailureThatEndsTheActivationHoldsUpNoLaterEvent(t *testing.T) {
 		require.EqualValues(t, 2*16, c.failures.Load())
 		require.Len(t, c.letters(), 2)
 
-		c.mended.Store(true)
+		c.fixed.Store(true)
 		c.last.Store(1)
 		c.renew()
 		require.Equal(t, []string{"bad", "bad", "good"}, c.had()[2:], "it has gone back on purpose")
@@ -139,7 +139,7 @@ func TestADeadLetterComesAgainOnlyToAGrainThatGoesBack(t *testing.T) {
 		c.call(1, 8*time.Minute)
 		require.Len(t, c.letters(), 1)
 
-		c.mended.Store(true)
+		c.fixed.Store(true)
 		c.renew()
 		require.Equal(t, []string{"first"}, c.had())
 
@@ -157,7 +157,7 @@ func TestThePauseAfterATryOutlastsTheActivation(t *testing.T) {
 		require.Empty(t, c.letters())
 		require.EqualValues(t, 7, c.failures.Load())
 
-		c.mended.Store(true)
+		c.fixed.Store(true)
 		c.call(1, 5*time.Second)
 		require.Equal(t, []string{"bad"}, c.had())
 	})
@@ -177,10 +177,10 @@ func TestOnlyALongFailureIsWrittenToTheLedger(t *testing.T) {
 		written := func(outage time.Duration) bool {
 			_, replace, err := notes.Open(t.Context(), id)
 			require.NoError(t, err)
-			c.mended.Store(false)
+			c.fixed.Store(false)
 			c.publish(inbox.Tips, "ann", "bad")
 			c.Advance(outage)
-			c.mended.Store(true)
+			c.fixed.Store(true)
 			c.Advance(time.Minute)
 			c.renew()
 			left, _, err := notes.Open(t.Context(), id)

@@ -1,11 +1,11 @@
 // Package capacity counts how the entries of several ledgers spread over silos. It runs the real router, ledgers and choice
 // of replicas, without a network or a disk. So its figures are exact, and say nothing of time.
 //
-// docs/ledgers.md has the main results. Here are two more, as the entries that the busiest of 3, 6 and 12 silos applies for each
-// block, with 12 ledgers:
+// docs/ledgers.md has the main results. Here are two more, as the entries that the busiest of 3, 6 and 12 silos applies per
+// transaction, with 12 ledgers:
 //
-//   - With 3 replicas, and all blocks within one of 1,000 tenants: 1.01, 0.53 and 0.28.
-//   - With 5 replicas, and all blocks within a ledger: 1.01, 0.86 and 0.44.
+//   - With 3 replicas, and all transactions within one of 1,000 tenants: 1.01, 0.53 and 0.28.
+//   - With 5 replicas, and all transactions within a ledger: 1.01, 0.86 and 0.44.
 package capacity
 
 import (
@@ -27,31 +27,32 @@ const (
 	// leastGrowth is how fast capacity must grow, as a share of how fast the number of silos does.
 	leastGrowth = 0.8
 	grains      = 12_000
-	// mostInTenants is how many entries a block within a tenant may cost the busiest of 12 silos.
+	// mostInTenants is how many entries a transaction within a tenant may cost the busiest of 12 silos.
 	mostInTenants = 0.3
-	// perBlock is how many grains a block reads and writes.
-	perBlock = 3
-	// perRound is after how many blocks the leaders do their periodic work: all of it, also what they do each 10 seconds.
+	// grainsPerTxn is how many grains a transaction reads and writes.
+	grainsPerTxn = 3
+	// perRound is the number of transactions after which the leaders do all their periodic work, including what they do every 10
+	// seconds.
 	perRound = 2_500
 )
 
 var sizes = []int{3, 6, 12}
 
-// load is a cluster, and how many of its blocks take their grains from any ledger.
+// load is a cluster, and how many of its transactions take their grains from any ledger.
 type load struct {
 	ledgers  view.Ledgers
 	anywhere int // percent
-	// tenants, unless it is 0, is how many tenants the grains belong to. The other blocks then stay within one tenant.
+	// tenants, unless it is 0, is how many tenants the grains belong to. The other transactions then stay within one tenant.
 	tenants int
 }
 
-// Bars adds a table and two requirements to the report of bench txn. Where blocks stay within a ledger, capacity must grow
+// Bars adds a table and two requirements to the report of bench txn. Where transactions stay within a ledger, capacity must grow
 // at least 0.8 times as fast as the number of silos. Where they stay within a tenant, the busiest of 12 silos may apply
-// mostInTenants entries for each. Capacity is the number of blocks for each entry that the busiest silo applies.
+// mostInTenants entries per transaction. Capacity is the number of transactions per entry that the busiest silo applies.
 func Bars(r *report.Report, short bool, progress io.Writer) error {
-	blocks, clusters := 20_000, 5
+	transactions, clusters := 20_000, 5
 	if short {
-		blocks = 5_000
+		transactions = 5_000
 		clusters = 1
 	}
 
@@ -63,7 +64,7 @@ func Bars(r *report.Report, short bool, progress io.Writer) error {
 		Columns: report.Row{"cluster", "blocks that take any grains", "3 silos", "6 silos", "12 silos", "growth to 6", "growth to 12"},
 		Notes: []string{
 			fmt.Sprintf("%d blocks of %d grains, chosen uniformly. The others stay within a ledger. No block changes a variable: "+
-				"that is an entry on every silo.", blocks, perBlock),
+				"that is an entry on every silo.", transactions, grainsPerTxn),
 			fmt.Sprintf("Growth is that of capacity, divided by that of the silos. Each figure is the worst of %d clusters with other ids of silos.", clusters),
 		},
 	}
@@ -77,7 +78,7 @@ func Bars(r *report.Report, short bool, progress io.Writer) error {
 		{ledgers: view.Ledgers{Count: 12, Replicas: 5}},
 	} {
 		fmt.Fprintf(progress, "counting entries: %v, %d %% of blocks take any grains\n", l.ledgers, l.anywhere)
-		entries, err := l.run(blocks)
+		entries, err := l.run(transactions)
 		if err != nil {
 			return fmt.Errorf("counting the entries of %v: %w", l.ledgers, err)
 		}
@@ -94,7 +95,7 @@ func Bars(r *report.Report, short bool, progress io.Writer) error {
 				worst = max(worst, busiest(l.ledgers, entries, silos, uint64(seed)))
 			}
 
-			costs = append(costs, float64(worst)/float64(blocks))
+			costs = append(costs, float64(worst)/float64(transactions))
 			row = append(row, report.Number(costs[len(costs)-1]))
 		}
 
@@ -161,7 +162,7 @@ func (l load) grain(i int) wire.ID {
 	if l.tenants == 0 {
 		return wire.NewID("capacity.Account", strconv.Itoa(i))
 	}
-	return wire.NewID(fmt.Sprint("capacity.Kind", i/l.tenants%perBlock), fmt.Sprintf("tenant-%d,%d", i%l.tenants, i))
+	return wire.NewID(fmt.Sprint("capacity.Kind", i/l.tenants%grainsPerTxn), fmt.Sprintf("tenant-%d,%d", i%l.tenants, i))
 }
 
 func (l load) ledgerOf(grain wire.ID) int {
@@ -171,8 +172,8 @@ func (l load) ledgerOf(grain wire.ID) int {
 	return l.ledgers.OfSlot(view.SlotIn(grain, 1))
 }
 
-// circle returns the tenant of grain i, or its ledger if the load has no tenants. A block that does not take any grains
-// stays within one circle.
+// circle returns the tenant of grain i, or its ledger if the load has no tenants. A transaction that does not pick its grains
+// from any ledger stays within one circle.
 func (l load) circle(i int) int {
 	if l.tenants == 0 {
 		return l.ledgerOf(l.grain(i))
@@ -180,8 +181,8 @@ func (l load) circle(i int) int {
 	return i % l.tenants
 }
 
-// run commits blocks, and returns how many entries each ledger has applied.
-func (l load) run(blocks int) (entries []int, err error) {
+// run commits transactions, and returns how many entries each ledger has applied.
+func (l load) run(transactions int) (entries []int, err error) {
 	all := make(logs, 1+l.ledgers.Count)
 	for n := range all {
 		all[n] = commit.NewLedger(commit.Config{Number: n})
@@ -201,14 +202,14 @@ func (l load) run(blocks int) (entries []int, err error) {
 	}
 
 	random := rand.New(rand.NewPCG(1, 1))
-	for i := range blocks {
+	for i := range transactions {
 		among := keys
 		if random.IntN(100) >= l.anywhere {
 			among = by[l.circle(random.IntN(grains))]
 		}
 
 		d := commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: uint64(1 + i%clients), Seq: uint64(1 + i/clients)}, N: 1}}
-		for len(d.Reads) < perBlock {
+		for len(d.Reads) < grainsPerTxn {
 			key := among[random.IntN(len(among))]
 			version, _, _ := all[router.LedgerOf(key)].Get(key)
 			if read := (commit.Read{Key: key, Version: version}); !slices.Contains(d.Reads, read) {
@@ -223,7 +224,7 @@ func (l load) run(blocks int) (entries []int, err error) {
 
 		all.Ask(finish...)
 		if (i+1)%perRound == 0 {
-			all.tend(router)
+			all.maintain(router)
 		}
 	}
 
@@ -234,8 +235,8 @@ func (l load) run(blocks int) (entries []int, err error) {
 	return entries, nil
 }
 
-// tend does the periodic work of all leaders.
-func (all logs) tend(router commit.Router) {
+// maintain does the periodic work of all leaders.
+func (all logs) maintain(router commit.Router) {
 	for n, ledger := range all {
 		(&commit.Recovery{Router: router, Replica: ledger}).Round(all)
 		if n > 0 {

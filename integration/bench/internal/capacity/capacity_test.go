@@ -22,9 +22,9 @@ func TestCapacityGrowsWithTheSilos(t *testing.T) {
 }
 
 func TestABlockWithinALedgerIsOneEntryThere(t *testing.T) {
-	const blocks = perRound - 1
-	entries, err := load{ledgers: view.Ledgers{Count: 2, Replicas: 3}}.run(blocks)
+	const transactions = perRound - 1
+	entries, err := load{ledgers: view.Ledgers{Count: 2, Replicas: 3}}.run(transactions)
 	require.NoError(t, err)
 	require.Equal(t, 12, entries[0], "the numbers of clients, and nothing else")
-	require.Equal(t, blocks, entries[1]+entries[2])
+	require.Equal(t, transactions, entries[1]+entries[2])
 }

@@ -89,7 +89,7 @@ func (b *bench) back(ctx context.Context) (err error) {
 		}
 
 		began := time.Now()
-		net.mend()
+		net.heal()
 		if err := b.silos.await(ctx, want); err != nil {
 			return err
 		}

@@ -79,7 +79,7 @@ func (c *crowd) measure(ctx context.Context) error {
 		func() error { return c.measureEmpty(ctx) },
 		func() error {
 			c.Say("%d devices write %d sets each", p.devices, p.keys)
-			return c.tell(ctx, devicesRequest{Found: &founding{p.devices, p.keys}})
+			return c.tell(ctx, devicesRequest{Found: &creating{p.devices, p.keys}})
 		},
 		func() error { return c.measureMemory(ctx, "when they have written their sets") },
 	}

@@ -13,9 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
-// This file has the part device, which times single operations on a native edge node with a directory. Reads are timed
-// without and with changes that wait to be handed in. Writes are timed offline and online, beside a bare append and fsync on
-// the same disk.
+// This file has the part device, which times single operations on a native edge node with a directory. Reads are timed without
+// and with changes that wait to be pushed. Writes are timed offline and online, beside a bare append and fsync on the same disk.
 
 type devicePlan struct {
 	rounds   int
@@ -154,7 +153,7 @@ func (b *bench) writes(ctx context.Context, n *edge.Node, net *network) (err err
 			},
 			func() error { return add(&offline) },
 			func() error {
-				net.mend()
+				net.heal()
 				return rig.Flush(ctx, n)
 			},
 			func() error { return add(&online) },

@@ -20,9 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
-// This file has the part lost, which checks that each offline increment counts exactly once when the answer to its hand-in
-// is lost. The device's connection drops that answer and is cut, so the device must hand in again. In the end each silo and
-// each device must show the sum of all increments.
+// This file has the part lost, which checks that each offline increment counts exactly once when the answer to its push is lost.
+// The device's connection drops that answer and is cut, so the device must push again. In the end each silo and each device must
+// show the sum of all increments.
 
 type lostPlan struct {
 	devices    int
@@ -41,13 +41,13 @@ type clicker struct {
 	net    *network
 	node   *edge.Node
 
-	losing atomic.Bool   // the next answer to a hand-in is lost
+	losing atomic.Bool   // the next answer to a push is lost
 	gone   chan struct{} // capacity one: gets a value when that answer has been dropped
 
 	made, sum, lost, reopened int64
 }
 
-// lost has devices increment a counter offline, and loses the answers to their hand-ins.
+// lost has devices increment a counter offline, and loses the answers to their pushes.
 func (b *bench) lost(ctx context.Context) (err error) {
 	p := b.plan.lost
 	b.Say("%d devices make %d increments each", p.devices, p.waves*p.increments)
@@ -166,7 +166,7 @@ func (c *clicker) run(ctx context.Context) (err error) {
 		}
 	}
 
-	c.net.mend()
+	c.net.heal()
 	return rig.Flush(ctx, c.node)
 }
 
@@ -179,8 +179,8 @@ func (c *clicker) open(ctx context.Context) (err error) {
 	return err
 }
 
-// wave increments offline, hands in, and loses the answer. After that a third of the devices open their stores again. Half
-// hand in once more, and the others take the unanswered changes into the next wave.
+// wave increments offline, pushes, and loses the answer. After that a third of the devices open their stores again. Half push
+// once more, and the others take the unanswered changes into the next wave.
 func (c *clicker) wave(ctx context.Context, wave int) error {
 	if err := c.net.takeOffline(ctx, c.node); err != nil {
 		return err
@@ -198,7 +198,7 @@ func (c *clicker) wave(ctx context.Context, wave int) error {
 
 	before := c.node.Status().Pending
 	c.losing.Store(true)
-	c.net.mend()
+	c.net.heal()
 
 	select {
 	case <-c.gone:
@@ -225,7 +225,7 @@ func (c *clicker) wave(ctx context.Context, wave int) error {
 		return nil
 	}
 
-	c.net.mend()
+	c.net.heal()
 	return rig.Flush(ctx, c.node)
 }
 
@@ -243,8 +243,8 @@ func (c *clicker) dial(ctx context.Context, url string) (session.Conn, error) {
 	}}, nil
 }
 
-// deaf is a connection that carries all that the device sends, but brings it only the greeting. A session of its own reads
-// the rest, and calls answered when the answer to a hand-in has come.
+// deaf is a connection that carries all that the device sends, but brings it only the greeting. A session of its own reads the
+// rest, and calls answered when the answer to a push has come.
 type deaf struct {
 	session.Conn
 	answered func()

@@ -88,8 +88,8 @@ func (n *network) cut() {
 	}
 }
 
-// mend lets dials succeed. It does not tell the node.
-func (n *network) mend() {
+// heal lets dials succeed again. It does not notify the node.
+func (n *network) heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.down = false

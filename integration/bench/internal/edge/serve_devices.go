@@ -21,13 +21,13 @@ import (
 
 // devicesRequest is what the process of the devices does for its parent. One field is set.
 type devicesRequest struct {
-	Found       *founding
+	Found       *creating
 	Open, Close bool
 	Write       *writing // answers with the number of writes
 }
 
-// founding makes devices. Each writes Keys sets of its own, and stays online.
-type founding struct{ Devices, Keys int }
+// creating is the request to create devices. Each device writes Keys sets of its own, and stays online.
+type creating struct{ Devices, Keys int }
 
 // writing has each device replace an element at an interval, from a random moment on.
 type writing struct{ Every, For time.Duration }

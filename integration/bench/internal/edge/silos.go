@@ -27,7 +27,7 @@ type silos struct {
 	roots  string // the file of the authority's certificate
 }
 
-// startSilos founds a cluster in a new directory under parent.
+// startSilos bootstraps a cluster in a new directory under parent.
 func startSilos(ctx context.Context, parent string) (*silos, error) {
 	dir, err := os.MkdirTemp(parent, "silos")
 	if err != nil {

@@ -78,7 +78,7 @@ var kinds = []kind{
 		_, err := deskOf(f, n).Add(ctx, 1)
 		return err
 	})},
-	{name: "blocks", sessions: 2, senders: 400, prepare: blocks},
+	{name: "blocks", sessions: 2, senders: 400, prepare: transactions},
 	{name: "writes", sessions: 2, senders: 1000, prepare: each(func(ctx context.Context, f *flooder, n uint64) error {
 		return devices.Clicks.At(f, keyOf(n)).Add(ctx, 1)
 	})},
@@ -99,8 +99,8 @@ var kinds = []kind{
 		return err
 	})},
 	{name: "fetches", sessions: 16, senders: device.MaxFetches, prepare: synced(fetch)},
-	{name: "hand-ins", sessions: 16, senders: 1, prepare: synced(handIn)},
-	{name: "hand-ins in many sessions", sessions: 700, senders: 1, prepare: synced(handIn)},
+	{name: "hand-ins", sessions: 16, senders: 1, prepare: synced(push)},
+	{name: "hand-ins in many sessions", sessions: 700, senders: 1, prepare: synced(push)},
 	{name: "tickets", sessions: 2, senders: 1000, prepare: each(func(ctx context.Context, f *flooder, _ uint64) error {
 		_, err := f.Request(ctx, session.ServiceTicket, session.Control, nil)
 		return err
@@ -132,8 +132,8 @@ var kinds = []kind{
 	})},
 }
 
-// blocks makes atomic blocks that write a variable.
-func blocks(f *flooder) sender {
+// transactions returns a sender that runs transactions which write a variable.
+func transactions(f *flooder) sender {
 	f.Handle(session.ServiceRun, func(ctx context.Context, b []byte) ([]byte, error) {
 		r, err := protocol.DecodeRequest(b)
 		if err == nil {
@@ -198,8 +198,8 @@ func fetch(f *flooder, n uint64) *device.Message {
 	return &device.Message{Fetch: all}
 }
 
-// handIn has the changes of 64 variables, by a new device.
-func handIn(f *flooder, n uint64) *device.Message {
+// push returns a message in which a new device pushes changes to 64 variables.
+func push(f *flooder, n uint64) *device.Message {
 	opening := commit.Opening{Name: crdt.FirstOpening + crdt.Actor(rand.Uint32()), Device: rand.Uint64(), Born: time.Now().UnixNano()}
 	h := &commit.HandIn{Device: opening.Device, Open: opening.Born}
 	op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{greedy}}, wire.StringCodec[string]())

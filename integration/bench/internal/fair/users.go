@@ -90,7 +90,8 @@ func (u *users) close() {
 	}
 }
 
-// request makes one. Of ten, six are plain calls. The others commit a block, write a variable, read it, and hand in a change.
+// request makes one request. Six in ten are plain calls. The others commit a transaction, write a variable, read it, or push a
+// change.
 func (u *users) request(ctx context.Context, user int) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()

@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
-// block is how many states are made in one atomic block.
-const block = 500
+// statesPerTxn is how many states are created in one transaction.
+const statesPerTxn = 500
 
 // states gives one silo n transactional states on a disk, and then changes random ones. It measures the time of a change,
 // the size of the data directory, and the share of the time in which the silo writes a snapshot. For that share it looks for
@@ -34,8 +34,8 @@ func (p plan) states(ctx context.Context, n int, results string, take note) (err
 	}
 	defer func() { err = errors.Join(err, t.shutDown()) }()
 
-	if err := rig.Each(ctx, (n+block-1)/block, atOnce, func(ctx context.Context, i int) error {
-		return things.GetCell(t.Silos[0], things.Key(i*block)).Fill(ctx, min(block, int64(n-i*block)))
+	if err := rig.Each(ctx, (n+statesPerTxn-1)/statesPerTxn, atOnce, func(ctx context.Context, i int) error {
+		return things.GetCell(t.Silos[0], things.Key(i*statesPerTxn)).Fill(ctx, min(statesPerTxn, int64(n-i*statesPerTxn)))
 	}); err != nil {
 		return fmt.Errorf("make the states: %w", err)
 	}

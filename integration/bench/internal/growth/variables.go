@@ -61,7 +61,7 @@ func (t *benchCluster) shutDown() error {
 	return errors.Join(t.client.Close(), t.Stop(ctx, 1), t.Stop(ctx, 0))
 }
 
-// populate founds a cluster that has a family of n keys.
+// populate bootstraps a cluster that has a family of n keys.
 func populate(ctx context.Context, n int) (*benchCluster, error) {
 	t, err := startCluster(ctx, "")
 	if err != nil {

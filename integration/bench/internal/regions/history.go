@@ -1,8 +1,8 @@
 package regions
 
-// This file records one history of blocks and atomic reads under faults, for the checker of package causal. A user in each
+// This file records one history of transactions and atomic reads under faults, for the checker of package causal. A user in each
 // region reads and writes in turns, while links are cut, silos are killed, one region is restored and one is lost. The checker
-// then looks for a read that shows a part of a block, or a block without its causes.
+// then looks for a read that shows a part of a transaction, or a transaction without its causes.
 
 import (
 	"context"
@@ -23,7 +23,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Each block adds its number to two neighbours among these three sets.
+// Each transaction adds its number to two neighbours among these three sets.
 var sets = []string{"a", "b", "c", "a"}
 
 // recorder has a user in each region, and notes what the users do and see.
@@ -39,7 +39,7 @@ type recorder struct {
 type user struct {
 	reader    string // its name in the history
 	stop      func()
-	committed []int // its blocks; guarded by recorder.mu
+	committed []int // the user's transactions; guarded by recorder.mu
 }
 
 func (b bench) history(ctx context.Context) error {
@@ -98,7 +98,7 @@ func (b bench) history(ctx context.Context) error {
 		}},
 		{"the links are back", func() error {
 			w.heal()
-			return h.awaitBlock(ctx, asia, us)
+			return h.awaitTransaction(ctx, asia, us)
 		}},
 		{"asia reaches only us", func() error {
 			w.cut(asia, eu)
@@ -109,7 +109,7 @@ func (b bench) history(ctx context.Context) error {
 			return nil
 		}},
 		{"asia is lost, and us must pass on its blocks", func() error {
-			err := h.awaitBlock(ctx, asia, us)
+			err := h.awaitTransaction(ctx, asia, us)
 			h.lose(asia, 0)
 			w.heal()
 			return err
@@ -168,7 +168,7 @@ func (h *recorder) startUser(ctx context.Context, name, reader string) {
 	})
 }
 
-// turn makes a read, and a block that has all blocks of that read as its causes. Both may fail.
+// turn makes a read, and then a transaction whose causes are all transactions that the read has seen. Both may fail.
 func (h *recorder) turn(ctx context.Context, r *region, u *user) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -180,11 +180,11 @@ func (h *recorder) turn(ctx context.Context, r *region, u *user) {
 
 	h.mu.Lock()
 	n := len(h.Blocks)
-	block := causal.Block{Sets: sets[n%3:][:2], Amount: int64(n + 1), Causes: read.Blocks()}
-	h.Reads, h.Blocks = append(h.Reads, read), append(h.Blocks, block)
+	transaction := causal.Block{Sets: sets[n%3:][:2], Amount: int64(n + 1), Causes: read.Blocks()}
+	h.Reads, h.Blocks = append(h.Reads, read), append(h.Blocks, transaction)
 	h.mu.Unlock()
 
-	err = tallies.GetWriter(r.client, "user").Write(ctx, true, block.Sets, n, block.Amount)
+	err = tallies.GetWriter(r.client, "user").Write(ctx, true, transaction.Sets, n, transaction.Amount)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -202,14 +202,14 @@ func (h *recorder) stopUsers() {
 	}
 }
 
-// committed returns the blocks that the user of a region has committed.
+// committed returns the transactions that the user of a region has committed.
 func (h *recorder) committed(name string) []int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.users[name].committed
 }
 
-// awaitCommits waits until each user has committed n more blocks.
+// awaitCommits waits until each user has committed n more transactions.
 func (h *recorder) awaitCommits(ctx context.Context, n int) error {
 	want := map[string]int{}
 	for name := range h.users {
@@ -226,8 +226,9 @@ func (h *recorder) awaitCommits(ctx context.Context, n int) error {
 	return nil
 }
 
-// awaitBlock waits until the user of one region has seen the latest block of another. So a cut has really ended.
-func (h *recorder) awaitBlock(ctx context.Context, from, to string) error {
+// awaitTransaction waits until the user of one region has seen the latest transaction of another. This shows that a cut has
+// really ended.
+func (h *recorder) awaitTransaction(ctx context.Context, from, to string) error {
 	n := slices.Max(h.committed(from))
 	shows := func(r causal.Read) bool {
 		return r.Reader == h.users[to].reader && slices.Contains(r.Sets[sets[n%3]], n)
@@ -239,7 +240,7 @@ func (h *recorder) awaitBlock(ctx context.Context, from, to string) error {
 	})
 }
 
-// lose kills a region and ends its user. The user's first blocks are safe elsewhere, and the others may be lost.
+// lose kills a region and ends its user. The user's first transactions are safe elsewhere, and the others may be lost.
 func (h *recorder) lose(name string, safe int) {
 	h.regions[name].Kill()
 	u := h.users[name]
@@ -254,7 +255,7 @@ func (h *recorder) lose(name string, safe int) {
 	}
 }
 
-// settle reads until the regions are equal and have all committed blocks. It returns the violation, if there is one.
+// settle reads until the regions are equal and have all committed transactions. It returns the violation, if there is one.
 func (h *recorder) settle(ctx context.Context, names ...string) error {
 	var violation error
 	err := await(ctx, "the regions agree", 200*time.Millisecond, func(ctx context.Context) (bool, error) {

@@ -30,7 +30,7 @@ var Benchmark = report.Benchmark{
 	About: "Measures global writes in linked regions, and checks a history with faults; three minutes. It requires Linux.",
 	Parts: func(r *report.Run) []report.Part {
 		b := bench{r}
-		return []report.Part{{Name: "blocks", Measure: b.blocks}, {Name: "backlog", Measure: b.backlog}, {Name: "history", Measure: b.history}}
+		return []report.Part{{Name: "blocks", Measure: b.transactions}, {Name: "backlog", Measure: b.backlog}, {Name: "history", Measure: b.history}}
 	},
 }
 
@@ -50,13 +50,13 @@ func await(ctx context.Context, what string, pause time.Duration, done func(cont
 	}
 }
 
-// write makes a block that changes one set and the counter. The sets stay small.
+// write runs a transaction that changes one set and the counter. The sets stay small.
 func (r *region) write(ctx context.Context, global bool, writer, n int) error {
 	key := fmt.Sprint(writer)
 	return tallies.GetWriter(r.client, key).Write(ctx, global, []string{key}, n%16, 1)
 }
 
-// awaitTotal waits until the region shows so many global blocks.
+// awaitTotal waits until the region shows want global transactions.
 func (r *region) awaitTotal(ctx context.Context, want int, pause time.Duration) error {
 	return await(ctx, fmt.Sprint("a region shows ", want, " blocks"), pause, func(ctx context.Context) (bool, error) {
 		total, err := txn.ReadAtomic(ctx, r.client, tallies.GlobalTotal.On(r.client).Value)
@@ -64,8 +64,8 @@ func (r *region) awaitTotal(ctx context.Context, want int, pause time.Duration) 
 	})
 }
 
-// blocks measures the blocks of one client in eu.
-func (b bench) blocks(ctx context.Context) error {
+// transactions measures the transactions of one client in eu.
+func (b bench) transactions(ctx context.Context) error {
 	w, err := open(ctx, b.Results, eu, us, asia)
 	if err != nil {
 		return err
@@ -107,8 +107,8 @@ func (b bench) blocks(ctx context.Context) error {
 	return b.compare(ctx, w.regions[eu], section, "cut")
 }
 
-// compare times blocks with global and with local variables, in turns. The other regions apply a turn's writes 40 ms later, on the
-// same processors. In a fixed order that work could always meet the same kind, so the order is random.
+// compare times transactions with global and with local variables, in turns. The other regions apply a turn's writes 40 ms later,
+// on the same processors. In a fixed order that work could always meet the same kind, so the order is random.
 func (b bench) compare(ctx context.Context, r *region, section *report.Section, links string) error {
 	const turn = 10
 	took := map[bool][]float64{}
@@ -136,14 +136,14 @@ func (b bench) compare(ctx context.Context, r *region, section *report.Section, 
 	return nil
 }
 
-// cost is that of a number of blocks in eu.
+// cost is the cost of a number of transactions in eu.
 type cost struct {
 	writing      time.Duration
 	heap         float64       // of the silos of eu afterwards, in bytes
-	catchUp, cpu time.Duration // until us shows the blocks, if it was cut off
+	catchUp, cpu time.Duration // until us shows the transactions, if it was cut off
 }
 
-// backlog gives the same blocks to two pairs of regions, of which one is cut apart meanwhile.
+// backlog gives the same transactions to two pairs of regions, of which one is cut apart meanwhile.
 func (b bench) backlog(ctx context.Context) error {
 	few := report.Plan(b.Run, 10_000, 500)
 	sizes := []int{few, 10 * few}
@@ -177,7 +177,7 @@ func (b bench) backlog(ctx context.Context) error {
 	return nil
 }
 
-// pileUp starts two regions, and returns the cost of each number of blocks.
+// pileUp starts two regions, and returns the cost of each number of transactions.
 func (b bench) pileUp(ctx context.Context, sizes []int, cut bool) (all []cost, _ error) {
 	const writers = 128
 	w, err := open(ctx, b.Results, eu, us)
@@ -230,7 +230,7 @@ func (b bench) pileUp(ctx context.Context, sizes []int, cut bool) (all []cost, _
 	return all, w.regions[us].awaitTotal(ctx, total, 10*time.Millisecond)
 }
 
-// catchUp heals the link, and waits until us shows so many blocks. The pause before the link's next try does not count.
+// catchUp heals the link, and waits until us shows total transactions. The delay before the link's next attempt does not count.
 func (w *world) catchUp(ctx context.Context, total int) (took, cpu time.Duration, err error) {
 	used := func() time.Duration {
 		sender, _ := w.regions[eu].CPU() // Linux tells

@@ -50,15 +50,15 @@ func Simulate(l Load, seed uint64) Result {
 	w := &world{registry: view.NewRegistry(), counts: map[view.SiloID]*[view.Slots]uint64{}}
 	s.AddNode(leader, w.bootLeader)
 
-	var founding []view.Command
+	var bootstrapCommands []view.Command
 	for i := range machine.NodeID(Silos) {
 		run := view.Run{ID: view.SiloID(fmt.Sprint(seed, "/", i)), Incarnation: 1}
 		m := view.Member{Run: run, Kinds: []string{kind}, Versions: []view.Pair{view.BalanceVersion()}}
-		founding = append(founding, view.Join{Member: m}, view.Ready{Run: run})
+		bootstrapCommands = append(bootstrapCommands, view.Join{Member: m}, view.Ready{Run: run})
 		s.AddNode(i+1, func(env *sim.Env[any]) sim.Handler[any] { return w.bootSilo(env, m) })
 	}
 
-	w.apply(founding...)
+	w.apply(bootstrapCommands...)
 
 	slotOf := func(grain int) int {
 		return view.Slot(wire.NewID(kind, strconv.FormatUint(seed<<32+uint64(grain), 10)))

@@ -31,8 +31,8 @@ type market struct {
 	allowed atomic.Int64
 }
 
-// purchases buys while each silo in turn is killed and started again. A purchase is an atomic block over the accounts of the
-// buyer and of the item. It is repeated at a random silo until it has an answer, and once more when all kills are over.
+// purchases buys while each silo in turn is killed and started again. A purchase is a transaction over the accounts of the buyer
+// and of the item. It is repeated at a random silo until it has an answer, and once more when all kills are over.
 func (r *run) purchases(ctx context.Context) error {
 	each, kills := 1000/callers, 6
 	if r.Short {

@@ -40,7 +40,7 @@ type Feature struct {
 	Single bool
 	// Fragile says that the feature works only while all silos are up and have one build.
 	Fragile bool
-	// OnDevice says that a device hands back what a backup lacks.
+	// OnDevice means that a device resubmits the changes that a backup lacks.
 	OnDevice bool
 }
 

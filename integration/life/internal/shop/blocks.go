@@ -14,11 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the features of atomic blocks. Account.Book changes two accounts and two counters, publishes an event and
-// makes a durable call, all in one block. The features with Of each read one of those effects. Desk and Drawer are
-// co-located grains, and Archive has a large state.
+// This file has the features of transactions. Account.Book changes two accounts and two counters, publishes an event and makes a
+// durable call, all in one transaction. The features with Of each read one of those effects. Desk and Drawer are co-located
+// grains, and Archive has a large state.
 
-// What only atomic blocks change.
+// Only transactions change these variables.
 var (
 	Movements = variable.By[string](variable.Counter("movements"))
 	Stock     = variable.By[string](variable.BoundedCounter("stock"))
@@ -30,7 +30,7 @@ type Account interface {
 	grains.Keyed[string]
 	// Enter reports whether the round is new.
 	Enter(ctx context.Context, round int64) (bool, error)
-	// Book does all that a block can do, once for each round. It takes from the stock what the round before has added.
+	// Book does all that a transaction can do, once for each round. It takes from the stock what the round before has added.
 	Book(ctx context.Context, round, before int64) error
 	//grain:readonly
 	Rounds(ctx context.Context) ([]int64, error)
@@ -85,7 +85,7 @@ func savings(c grains.Caller, key string) Account { return GetAccount(c, key+" s
 // Desk is in the group that its key names.
 type Desk interface {
 	grains.Keyed[string]
-	// File enters a round here and in a drawer, in one block.
+	// File enters a round here and in a drawer, in one transaction.
 	File(ctx context.Context, round int64) error
 	// Rounds returns those of the desk, and then those of the drawer.
 	Rounds(ctx context.Context) ([]int64, error)
@@ -121,7 +121,7 @@ func (d *desk) Rounds(ctx context.Context) ([]int64, error) {
 	})
 }
 
-// Drawer is in the group that a field of its key names. Its methods are called in blocks.
+// Drawer is in the group that a field of its key names. Its methods are called in transactions.
 type Drawer interface {
 	grains.Keyed[Volume]
 	File(ctx context.Context, round int64) error
@@ -185,10 +185,10 @@ func (a *archive) Marked(ctx context.Context) (rounds []int64, _ error) {
 	return append(rounds, int64(len(all))), err
 }
 
-func blocks() []probe.Feature {
-	const block = "atomic block"
+func transactions() []probe.Feature {
+	const txnFeature = "atomic block"
 	return []probe.Feature{{
-		Name: block, Want: probe.Both(probe.Each, probe.Each),
+		Name: txnFeature, Want: probe.Both(probe.Each, probe.Each),
 		Write: func(ctx context.Context, u probe.Use) error {
 			return GetAccount(u, u.Key).Book(Tenant.With(ctx, tenant), u.Round(), u.Before())
 		},
@@ -208,22 +208,22 @@ func blocks() []probe.Feature {
 		Write: func(ctx context.Context, u probe.Use) error { return GetDesk(u, u.Key).File(ctx, u.Round()) },
 		Read:  func(ctx context.Context, u probe.Use) ([]int64, error) { return GetDesk(u, u.Key).Rounds(ctx) },
 	}, {
-		Name: "counter of a block", Of: block, Want: probe.Sum, Lags: true,
+		Name: "counter of a block", Of: txnFeature, Want: probe.Sum, Lags: true,
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
 			return probe.One(Movements.At(u, u.Key).Value(ctx))
 		},
 	}, {
-		Name: "bounded counter of a block", Of: block, Want: probe.Last, Lags: true,
+		Name: "bounded counter of a block", Of: txnFeature, Want: probe.Last, Lags: true,
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
 			return probe.One(Stock.At(u, u.Key).Count(ctx))
 		},
 	}, {
-		Name: "event of a block", Of: block, Want: probe.Each,
+		Name: "event of a block", Of: txnFeature, Want: probe.Each,
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
 			return published(ctx, Bookings.At(u, u.Key), len(u.Rounds))
 		},
 	}, {
-		Name: "durable call of a block", Of: block, Want: probe.Each, Lags: true, Read: noted("block"),
+		Name: "durable call of a block", Of: txnFeature, Want: probe.Each, Lags: true, Read: noted("block"),
 	}, {
 		Name: "large txn.State", Single: true, Want: probe.Both(probe.Each, func([]int64) []int64 { return []int64{pages} }),
 		Write: func(ctx context.Context, u probe.Use) error { return GetArchive(u, [16]byte{1}).Mark(ctx, u.Round()) },

@@ -109,7 +109,7 @@ func (c *cubby) Rounds(ctx context.Context) ([]int64, error) {
 	return []int64{held, c.saved.Value, c.journal.State().Sum / (3 * entries)}, err
 }
 
-// deletions use two cubbies in turn. Each round deletes one, and makes the other anew.
+// deletions use two cubbies in turn. Each round deletes one, and recreates the other.
 func deletions() []probe.Feature {
 	keys := func(u probe.Use) (full, empty string) {
 		return fmt.Sprint(u.Key, " ", len(u.Rounds)%2), fmt.Sprint(u.Key, " ", 1-len(u.Rounds)%2)

@@ -47,7 +47,7 @@ func walked(ctx context.Context, p variable.Place, name string) ([]int64, error)
 	return append(list, steps), err
 }
 
-// contact has a device hand in its changes, and fetch its variables.
+// contact has a device push its changes, and fetch its variables.
 func contact(ctx context.Context, n *edge.Node, name string) error {
 	return errors.Join(n.Hold(ctx, List.At(n, name), Steps.At(n, name)), n.Flush(ctx), n.CatchUp(ctx))
 }
@@ -125,7 +125,7 @@ func devices() []probe.Feature {
 		},
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) { return GetAccount(u, phone).Rounds(ctx) },
 	}, {
-		// A round hands in what the round before has left on the device.
+		// A round pushes what the round before has left on the device.
 		Name: waiting, Want: steps, Single: true, OnDevice: true,
 		Write: func(ctx context.Context, u probe.Use) error {
 			return u.Steps(

@@ -8,16 +8,15 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
-// This file checks that one device can hand in the changes of another. The author writes offline, and passes the change to
-// the carrier without a silo. The carrier hands it in. The author hands it in again in the next round, and it must count
-// once.
+// This file checks that one device can push the changes of another. The author writes offline, and passes the change to the
+// carrier without a silo. The carrier pushes it. The author pushes it again in the next round, and it must count once.
 
 // FriendPrefix begins the name of a device that has friends. Its name is its principal too.
 const FriendPrefix = "friend-"
 
 const author, carrier, outing = FriendPrefix + "author", FriendPrefix + "carrier", "outing"
 
-// renew has a device get grants, and hand in what it has.
+// renew has a device get grants, and push its pending changes.
 func renew(ctx context.Context, u probe.Use, name string) error {
 	return u.OnDevice(ctx, name, true, func(n *edge.Node) error {
 		return errors.Join(contact(ctx, n, outing), n.Share(ctx, List.At(n, outing), Steps.At(n, outing)))
@@ -43,7 +42,7 @@ func passOn(ctx context.Context, from, to *edge.Node) error {
 
 func friends() []probe.Feature {
 	return []probe.Feature{{
-		// Its author hands it in again in the next round.
+		// Its author pushes it again in the next round.
 		Name: "change that a friend hands in", Want: probe.Both(marked, probe.Sum), Lags: true, Single: true, OnDevice: true,
 		Write: func(ctx context.Context, u probe.Use) error {
 			return u.Steps(

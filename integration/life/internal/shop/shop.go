@@ -15,7 +15,7 @@ import (
 
 // Features lists all features of this package.
 func Features() []probe.Feature {
-	return slices.Concat(states(), giftCards(), blocks(), calls(), reminders(), appointments(), belts(), registries(), letters(), sagas(), workflows(),
+	return slices.Concat(states(), giftCards(), transactions(), calls(), reminders(), appointments(), belts(), registries(), letters(), sagas(), workflows(),
 		events(), variables(), lattices(), records(), globals(), derived(), triggers(), devices(), friends(),
 		groups(), guests(), logins(), requests(), corrections(), deletions(), expiries(), texts(), memos(), scans())
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
-// This file has the features of grains outside of blocks: saved states, a journal, providers and observers. Its grains also
+// This file has the features of grains outside of transactions: saved states, a journal, providers and observers. Its grains also
 // use stateless workers, timers and placement directives.
 
 // Profile keeps a grains.State in the ledger, and a second one that every other round clears.

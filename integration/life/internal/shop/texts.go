@@ -91,7 +91,8 @@ func inOrder(all iter.Seq[int64], err error) ([]int64, error) {
 	return slices.Collect(all), nil
 }
 
-// editAll changes each sequence of a key in one block. An insertion would count twice, so the notebook reports whether it was made.
+// editAll changes each sequence of a key in one transaction. An insertion would count twice, so the notebook reports whether it
+// was made.
 func editAll(ctx context.Context, u probe.Use) error {
 	return txn.Atomic(ctx, u, func(ctx context.Context) error {
 		n := u.Round()
@@ -169,15 +170,15 @@ func texts() []probe.Feature {
 	}}
 }
 
-// memos are typed offline. A round hands in what the round before has typed.
+// memos are typed offline. A round pushes what the round before has typed.
 func memos() []probe.Feature {
 	const pad, typed = "pad", "text that waits on a device, and its view there"
 	return []probe.Feature{{
 		Name: typed, Want: probe.Both(marked, marked), Single: true, OnDevice: true,
 		Write: func(ctx context.Context, u probe.Use) error {
-			handIn := func(n *edge.Node) error { return errors.Join(n.Hold(ctx, Memo.On(n)), n.Flush(ctx), n.CatchUp(ctx)) }
+			push := func(n *edge.Node) error { return errors.Join(n.Hold(ctx, Memo.On(n)), n.Flush(ctx), n.CatchUp(ctx)) }
 			return u.Steps(
-				func() error { return u.OnDevice(ctx, pad, true, handIn) },
+				func() error { return u.OnDevice(ctx, pad, true, push) },
 				func() error {
 					return u.OnDevice(ctx, pad, false, func(n *edge.Node) error { return jot(ctx, Memo.On(n), u) })
 				})

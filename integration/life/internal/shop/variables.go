@@ -71,7 +71,7 @@ func surely(all ...probe.Feature) []probe.Feature {
 	return all
 }
 
-// spend takes all that the round before has added, whichever store has the rights now, and adds anew.
+// spend takes all that the round before has added, whichever store has the rights now, and adds a new amount.
 func spend(ctx context.Context, u probe.Use) error {
 	seats := Seats.At(u, u.Key)
 	return u.Steps(func() error {

@@ -34,11 +34,11 @@ func (p *process) receive(committed time.Time, lag *atomic.Int64) bool {
 	return p.awaitConnection(p.life)
 }
 
-// skipsEntries reports whether this process gets a snapshot of a log in place of the entry at next. That happens often at the start
-// of a process that is not a founder. In some plans it also happens to a process that has fallen behind.
+// skipsEntries reports whether this process gets a snapshot of a log in place of the entry at next. That happens often at the
+// start of a process that is not an initial member. In some plans it also happens to a process that has fallen behind.
 func (p *process) skipsEntries(next, end uint64) bool {
 	if next == 1 {
-		return !p.isFounder() && model.OneIn(2)
+		return !p.isInitialMember() && model.OneIn(2)
 	}
 
 	return p.w.plan.On("snapshots") && p.joined.Load() && end > next && model.OneIn(8)

@@ -136,8 +136,8 @@ func (w *world) situationOf(p *process) situation {
 	return situation{time: time.Now(), partitions: w.partitions.Load(), reachable: reachable}
 }
 
-// checkRefusal fails if an operation at One was refused, although a replica that has nothing to fetch was within reach throughout.
-// That is a founder which has been a replica in every view.
+// checkRefusal fails if an operation at One was refused, although a replica that has nothing to fetch was within reach
+// throughout. That is an initial member which has been a replica in every view.
 func (w *world) checkRefusal(p *process, id wire.ID, before situation, refusal error) {
 	if w.partitions.Load() != before.partitions {
 		return
@@ -146,7 +146,7 @@ func (w *world) checkRefusal(p *process, id wire.ID, before situation, refusal e
 	for _, other := range before.reachable {
 		lacks := func(v *view.Table) bool { return !v.IsReplica(id, w.kindOf(id).Replicas, other.ID) }
 		stays := other.runs() && !other.leaving.Load() && !other.leaseLost.Load()
-		if stays && other.isFounder() && !slices.ContainsFunc(w.membership.All(), lacks) {
+		if stays && other.isInitialMember() && !slices.ContainsFunc(w.membership.All(), lacks) {
 			w.Fail("availability", "%v has refused %v at the level One, although the replica %v serves: %v", p.Run, id, other.Run, refusal)
 		}
 	}

@@ -23,12 +23,12 @@ type ledger struct {
 // transactionClient is the number that the ledger gives to its first client.
 const transactionClient = 1
 
-func newLedger(w *world, founders []view.Member) *ledger {
+func newLedger(w *world, initialMembers []view.Member) *ledger {
 	l := &ledger{w: w}
 	l.config.Effect = func(id wire.ID, own, op []byte) (delta, newOwn []byte, err error) {
 		return w.kindOf(id).Lattice.Effect(commit.Actor, own, op)
 	}
-	for _, m := range founders {
+	for _, m := range initialMembers {
 		l.config.Silos = append(l.config.Silos, string(m.ID))
 	}
 

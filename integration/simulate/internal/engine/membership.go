@@ -18,9 +18,9 @@ type membership struct {
 	changing sync.Mutex
 }
 
-func newMembership(w *world, founders []view.Member) *membership {
+func newMembership(w *world, initialMembers []view.Member) *membership {
 	ms := &membership{w: w}
-	ms.Add(view.Frozen(1, nil, founders...))
+	ms.Add(view.Frozen(1, nil, initialMembers...))
 
 	return ms
 }

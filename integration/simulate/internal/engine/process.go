@@ -72,11 +72,11 @@ func (m *machine) open(incarnation uint64) *process {
 
 func (p *process) runs() bool { return p.life.Err() == nil }
 
-// isFounder reports whether the process is in the first view.
-func (p *process) isFounder() bool {
-	_, founded := p.w.membership.All()[0].Has(p.Run)
+// isInitialMember reports whether the process is in the first view.
+func (p *process) isInitialMember() bool {
+	_, inFirstView := p.w.membership.All()[0].Has(p.Run)
 
-	return founded
+	return inFirstView
 }
 
 // run joins, serves, and returns when the process has left or crashed. It returns the order to leave, if there was one.
@@ -154,7 +154,7 @@ func (p *process) join() bool {
 		p.host.Trust()
 	}
 
-	if !p.isFounder() {
+	if !p.isInitialMember() {
 		registered := slices.Contains(p.ledger.Silos(), string(p.ID)) || p.confirm()
 		if !registered || p.reachLogs(p.life) != nil {
 			return false

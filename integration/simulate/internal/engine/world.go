@@ -97,27 +97,27 @@ func (w *world) run(favouredPoint string) {
 	w.checkRecovery()
 }
 
-// bootstrap starts the founders, and waits until all have applied the first mark.
+// bootstrap starts the initial members, and waits until all have applied the first mark.
 func (w *world) bootstrap() {
-	var founders []view.Member
+	var initialMembers []view.Member
 	for i := range w.plan.Value("silos") {
 		m := w.addMachine()
-		founder := m.member(1)
-		founder.State = view.Active
-		founder.Voter = i < w.wantedVoters()
-		founder.Since = 1
-		founders = append(founders, founder)
+		member := m.member(1)
+		member.State = view.Active
+		member.Voter = i < w.wantedVoters()
+		member.Since = 1
+		initialMembers = append(initialMembers, member)
 	}
 
-	w.membership = newMembership(w, founders)
-	w.ledger = newLedger(w, founders)
+	w.membership = newMembership(w, initialMembers)
+	w.ledger = newLedger(w, initialMembers)
 	for _, m := range w.allMachines() {
 		go m.supervise()
 	}
 	go w.govern()
 
 	unmarked := func(p *process) bool { return p.host.Mark() == 0 }
-	for len(w.serving()) < len(founders) || slices.ContainsFunc(w.serving(), unmarked) {
+	for len(w.serving()) < len(initialMembers) || slices.ContainsFunc(w.serving(), unmarked) {
 		time.Sleep(20 * time.Millisecond)
 	}
 }

@@ -28,7 +28,7 @@ func (c *cluster) superviseClient() {
 // startClient models cluster.Connect.
 func (c *cluster) startClient(name string) *node {
 	n := c.startNode(name, name, false)
-	n.blocks = blocks.New(blocks.Config{
+	n.coordinator = blocks.New(blocks.Config{
 		Addr: n.addr, Views: n.views, Format: n.format, Ask: n.askStatus, Logger: c.w.Logger(name), Settle: c.w.settleTime(),
 		Leader: &link.Leader{Peers: n.peers.With(link.ServicePropose), Ledgers: c.layout},
 		Tell: func(addr string, notice link.Notice) {
@@ -38,25 +38,25 @@ func (c *cluster) startClient(name string) *node {
 		},
 	})
 
-	router := &link.Router{Peers: n.peers.With(link.ServiceCalls), Refresh: n.awaitView, Barred: n.door.Barred}
+	router := &link.Router{Peers: n.peers.With(link.ServiceCalls), Refresh: n.awaitView, Barred: n.entryPoint.Barred}
 	route := func(ctx context.Context, to wire.ID, call wire.Invocation, root wire.BlockID, retry bool) error {
 		if ctx.Err() != nil {
 			return wire.Ended(ctx, to, call.Method().Info().Name)
 		}
 
-		how := link.Calling{Root: root, Retry: retry, Answered: n.blocks.Answered(root.Client), In: link.BranchOf(wire.BlockOf(ctx))}
+		how := link.Calling{Root: root, Retry: retry, Answered: n.coordinator.Answered(root.Client), In: link.BranchOf(wire.BlockOf(ctx))}
 		if err := how.In.Begin(); err != nil {
 			return link.Finished(to, call)
 		}
 
 		return how.In.End(router.Call(ctx, "", to, call, how))
 	}
-	n.door.Open(&engine.Engine{Route: route, Variables: n.followVariables(), Blocks: n.blocks, Kinds: c.w.kinds, MaxMessage: maxMessage})
+	n.entryPoint.Open(&engine.Engine{Route: route, Variables: n.followVariables(), Blocks: n.coordinator, Kinds: c.w.kinds, MaxMessage: maxMessage})
 
 	n.actor.Handle(link.ServiceStatus, n.serveStatus)
 	n.actor.HandleNotifyAtOnce(link.ServiceBlocks, func(from actor.Peer, payload []byte) {
 		if notice, err := link.DecodeNotice(payload); err == nil && notice.Kind == link.NoticeWound {
-			n.blocks.Wounded(from.Addr, notice.Attempt)
+			n.coordinator.Wounded(from.Addr, notice.Attempt)
 		}
 	})
 	go n.followMembership(n.views.Set)
@@ -69,8 +69,8 @@ func closeClient(n *node) {
 	ctx, cancel := context.WithTimeout(n.life, time.Second)
 	defer cancel()
 
-	n.door.Close()
-	n.c.w.Note("* %s closes: %v", n.name, n.blocks.End(ctx))
+	n.entryPoint.Close()
+	n.c.w.Note("* %s closes: %v", n.name, n.coordinator.End(ctx))
 	n.kill()
 }
 

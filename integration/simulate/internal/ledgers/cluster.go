@@ -56,11 +56,11 @@ func (w *world) bootstrap(layout view.Ledgers, ledgers []*commit.Ledger) {
 		c.groups = append(c.groups, newGroup(c, number, ledger))
 	}
 
-	var founders []view.Member
+	var initialMembers []view.Member
 	for range w.plan.Value("silos") {
-		founders = append(founders, c.member(view.Run{ID: c.addMachine().id, Incarnation: 1}))
+		initialMembers = append(initialMembers, c.member(view.Run{ID: c.addMachine().id, Incarnation: 1}))
 	}
-	c.membership = newMembership(w, founders)
+	c.membership = newMembership(w, initialMembers)
 
 	for _, m := range c.machines.All() {
 		go c.supervise(m)
@@ -68,7 +68,7 @@ func (w *world) bootstrap(layout view.Ledgers, ledgers []*commit.Ledger) {
 	for _, g := range c.groups {
 		go g.govern()
 	}
-	for len(c.staying()) < len(founders) {
+	for len(c.staying()) < len(initialMembers) {
 		time.Sleep(10 * time.Millisecond)
 	}
 

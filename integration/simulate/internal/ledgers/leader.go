@@ -20,7 +20,7 @@ func (s *silo) serveLeader(ctx context.Context, from actor.Peer, payload []byte)
 	}
 
 	if !from.Silo && s.c.layout.Count > 0 {
-		reply := s.blocks.Serve(ctx, r)
+		reply := s.coordinator.Serve(ctx, r)
 		reply.TakesAll = false
 		return reply.Append(nil), nil
 	}

@@ -19,9 +19,9 @@ type membership struct {
 	registry *view.Registry
 }
 
-func newMembership(w *world, founders []view.Member) *membership {
+func newMembership(w *world, initialMembers []view.Member) *membership {
 	var commands []view.Command
-	for _, m := range founders {
+	for _, m := range initialMembers {
 		commands = append(commands, view.Join{Member: m}, view.Ready{Run: m.Run})
 	}
 

@@ -22,15 +22,15 @@ const maxMessage = 1 << 20
 
 // node is the process of a silo or a client.
 type node struct {
-	c      *cluster
-	name   string
-	addr   string
-	actor  *actor.Node
-	peers  link.Peers
-	views  *view.Holder
-	blocks *blocks.Coordinator
-	door   engine.Door
-	caller grains.Caller
+	c           *cluster
+	name        string
+	addr        string
+	actor       *actor.Node
+	peers       link.Peers
+	views       *view.Holder
+	coordinator *blocks.Coordinator
+	entryPoint  engine.Door
+	caller      grains.Caller
 
 	upgraded time.Time // when it begins to use format 8
 
@@ -48,8 +48,8 @@ func (c *cluster) startNode(name, addr string, isSilo bool) *node {
 	n := &node{c: c, name: name, addr: addr, views: &view.Holder{}}
 	n.life, n.end = context.WithCancel(c.life)
 	n.upgraded = c.started.Add(model.UpTo(time.Duration(c.w.plan.Value("upgrade-ms")) * time.Millisecond))
-	n.door.Node = name
-	n.caller = wire.NewCaller(&n.door)
+	n.entryPoint.Node = name
+	n.caller = wire.NewCaller(&n.entryPoint)
 	n.views.Set(c.membership.newest())
 	c.w.Note("* %s starts", name)
 
@@ -78,10 +78,10 @@ func (n *node) kill() {
 		n.killed.Store(true)
 		n.c.network.Kill(n.addr)
 		n.end()
-		n.door.Close()
+		n.entryPoint.Close()
 		n.c.changed.Raise()
 
-		go n.blocks.Stop()
+		go n.coordinator.Stop()
 	})
 }
 
@@ -134,5 +134,5 @@ func (n *node) serveStatus(_ context.Context, _ actor.Peer, payload []byte) ([]b
 		return nil, err
 	}
 
-	return n.blocks.Status(notice.Attempt).Append(nil), nil
+	return n.coordinator.Status(notice.Attempt).Append(nil), nil
 }

@@ -39,7 +39,7 @@ func (r *replica) start() {
 	go r.follow()
 
 	if r.silo.c.layout.Count > 0 {
-		go r.silo.blocks.Tend(r.life, r.group.number, r.ledger, r.leads)
+		go r.silo.coordinator.Tend(r.life, r.group.number, r.ledger, r.leads)
 	}
 }
 

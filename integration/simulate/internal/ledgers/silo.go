@@ -75,16 +75,16 @@ func (s *silo) openEngines() {
 		Router:      &link.Router{Peers: s.peers.With(link.ServiceCalls), Refresh: s.awaitView, Leased: s.runs, Barred: s.barred},
 		Schedulable: func(wire.Schedule) error { return nil },
 	})
-	s.blocks = blocks.New(blocks.Config{
+	s.coordinator = blocks.New(blocks.Config{
 		Addr: s.addr, Silo: true, Tell: s.tell, Ask: s.askStatus, Views: s.views, Format: s.format, Logger: logger,
 		Replica: s.replicas[0].Load().ledger, Leader: s.leaders, Kinds: w.kinds, Settle: w.settleTime(),
 	})
 
-	s.grains.Blocks = s.blocks
-	s.grains.CommitPosition = blocks.Positions{Blocks: s.blocks}.OfCommits
+	s.grains.Blocks = s.coordinator
+	s.grains.CommitPosition = blocks.Positions{Blocks: s.coordinator}.OfCommits
 	e.Route = s.grains.Call
-	e.Blocks = s.blocks
-	s.door.Open(e)
+	e.Blocks = s.coordinator
+	s.entryPoint.Open(e)
 }
 
 // barred ends the calls of a silo that has ended.
@@ -98,8 +98,8 @@ func (s *silo) barred() error {
 
 // serve joins the cluster, and returns when the silo has ended. A silo that learns of its removal ends.
 func (s *silo) serve() {
-	_, isFounder := s.views.Current().Has(s.run)
-	if !isFounder && s.awaitConnection() {
+	_, isInitialMember := s.views.Current().Has(s.run)
+	if !isInitialMember && s.awaitConnection() {
 		member := s.c.member(s.run)
 		s.awaitView(s.life, s.c.membership.apply(view.Join{Member: member}, view.Ready{Run: s.run}))
 	}
@@ -130,9 +130,9 @@ func (s *silo) leave(timeout time.Duration) {
 		return held == 0
 	})
 
-	s.door.Close()
+	s.entryPoint.Close()
 	s.c.w.Note("* %s has stopped its grains: %v", s.name, s.grains.Stop(ctx))
-	s.blocks.Stop()
+	s.coordinator.Stop()
 	backoff.Sleep(ctx, s.c.w.latency())
 }
 
@@ -201,7 +201,7 @@ func (s *silo) tell(addr string, notice link.Notice) {
 
 func (s *silo) told(from string, notice link.Notice) {
 	if notice.Kind == link.NoticeWound {
-		s.blocks.Wounded(from, notice.Attempt)
+		s.coordinator.Wounded(from, notice.Attempt)
 		return
 	}
 

@@ -16,13 +16,13 @@ type Cluster struct {
 	Region *Region
 	Began  time.Time
 
-	n          *Network
-	life       context.Context
-	end        context.CancelFunc
-	founders   []string // the stores that the ledger begins with; none after a restore
-	membership membership
-	ledger     ledger
-	changed    model.Signal // the leader has changed, a process serves, or a backup has let the ledger go on
+	n             *Network
+	life          context.Context
+	end           context.CancelFunc
+	initialStores []string // the stores that the ledger begins with; none after a restore
+	membership    membership
+	ledger        ledger
+	changed       model.Signal // the leader has changed, a process serves, or a backup has let the ledger go on
 
 	mu        sync.Mutex
 	machines  []*machine

@@ -17,9 +17,9 @@ import (
 
 // machine is a store, with a supervisor that starts its silo again and again.
 type machine struct {
-	c         *Cluster
-	id        view.SiloID
-	isFounder bool // it is in the first view
+	c               *Cluster
+	id              view.SiloID
+	isInitialMember bool // it is in the first view
 
 	disk      atomic.Pointer[vfs.MemFS]
 	process   atomic.Pointer[Process] // the latest, which may have ended; nil before the first
@@ -55,7 +55,7 @@ func (m *machine) member(incarnation uint64) view.Member {
 func (m *machine) supervise() {
 	c := m.c
 	endFault := func() {}
-	if !m.isFounder {
+	if !m.isInitialMember {
 		endFault = c.beginFault()
 	}
 
@@ -159,7 +159,7 @@ func (p *Process) LoseDisk() bool {
 
 // canSpare reports whether each variable with two replicas is on another machine too.
 func (c *Cluster) canSpare(m *machine) bool {
-	isOtherFounder := func(other *machine) bool { return other != m && other.isFounder }
+	isOtherInitialMember := func(other *machine) bool { return other != m && other.isInitialMember }
 
-	return !c.Damaged() && slices.ContainsFunc(c.allMachines(), isOtherFounder)
+	return !c.Damaged() && slices.ContainsFunc(c.allMachines(), isOtherInitialMember)
 }

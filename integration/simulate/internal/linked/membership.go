@@ -19,18 +19,18 @@ type membership struct {
 func (c *Cluster) bootstrapMembership() {
 	number := c.membership.first + 1
 
-	var founders []view.Member
+	var initialMembers []view.Member
 	for _, m := range c.allMachines() {
-		m.isFounder = true
+		m.isInitialMember = true
 
-		founder := m.member(1)
-		founder.State = view.Active
-		founder.Voter = true
-		founder.Since = number
-		founders = append(founders, founder)
+		member := m.member(1)
+		member.State = view.Active
+		member.Voter = true
+		member.Since = number
+		initialMembers = append(initialMembers, member)
 	}
 
-	c.membership.views.Add(view.Frozen(number, nil, founders...))
+	c.membership.views.Add(view.Frozen(number, nil, initialMembers...))
 }
 
 func (c *Cluster) newestView() *view.Table {

@@ -150,10 +150,10 @@ func (r *Region) Cluster() *Cluster { return r.cluster.Load() }
 func (r *Region) Bootstrap(silos int) *Cluster {
 	c := r.newCluster()
 	for range silos {
-		c.founders = append(c.founders, string(c.addMachine().id))
+		c.initialStores = append(c.initialStores, string(c.addMachine().id))
 	}
 
-	c.ledger.reference = partial.NewLedger(r.n.kinds, c.founders)
+	c.ledger.reference = partial.NewLedger(r.n.kinds, c.initialStores)
 	c.start(nil)
 
 	return c

@@ -48,7 +48,7 @@ func (m *machine) open(incarnation uint64) *Process {
 
 	var err error
 	p.Silo, err = partial.Open(partial.Config{
-		Run: run, Cluster: c.ID, Founders: c.founders, Kinds: n.kinds, Region: c.Region.settings(p),
+		Run: run, Cluster: c.ID, Founders: c.initialStores, Kinds: n.kinds, Region: c.Region.settings(p),
 		Views: &view.Holder{}, Log: replica{p}, Transport: newTransport(p), FS: m.disk.Load(), Retired: p.isRetired,
 		Now:        func() time.Time { return time.Now().Add(c.Region.skew) },
 		FrameBytes: n.Plan.Value("frame-bytes"), Page: n.Plan.Value("page"), Logger: n.Logger(run.String()),

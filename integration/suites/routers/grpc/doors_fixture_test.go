@@ -40,7 +40,7 @@ import (
 
 const strictMemory = 24 << 20
 
-// house is a silo with the application vault, and all its doors.
+// house is a silo with the application vault, and all its entry points.
 type house struct {
 	*testing.T
 	silo            *silo.Silo
@@ -89,8 +89,8 @@ func newHouse(t *testing.T) *house {
 // request is one that is ready to be sent, as often as one likes. It returns the text of its error.
 type request func() string
 
-// door is a way in. One that lacks something leaves it nil.
-type door struct {
+// entryPoint is one way to reach the silo. Operations that it does not support are nil.
+type entryPoint struct {
 	// store calls Store with empty lines, or with one that a rule refuses. write adds as many notes.
 	store, write func(h *house, user, key string, count int) (_ request, bytes int)
 	// copies is how often the test's own side copies a request.
@@ -105,7 +105,7 @@ type door struct {
 
 const forbidden = -1
 
-var allDoors = map[string]door{"HTTP": byHTTP, "gRPC": byGRPC, "socket": bySocket, "session": bySession, "device": byDevice}
+var allEntryPoints = map[string]entryPoint{"HTTP": byHTTP, "gRPC": byGRPC, "socket": bySocket, "session": bySession, "device": byDevice}
 
 func linesJSON(count int) []byte {
 	if count == forbidden {
@@ -178,7 +178,7 @@ func (h *house) lasting(to http.Handler, user, path, body string, headers ...str
 	}
 }
 
-var byHTTP = door{
+var byHTTP = entryPoint{
 	store: func(h *house, user, key string, count int) (request, int) {
 		body := fmt.Appendf(nil, `{"lines":%s}`, linesJSON(count))
 		return func() string { return h.ask(h.api, user, "POST", "/grains/vault.Vault/"+key+"/Store", body) }, len(body)
@@ -204,7 +204,7 @@ var byHTTP = door{
 
 func framed(message string) string { return fmt.Sprintf("\x00\x00\x00\x00%c%s", len(message), message) }
 
-var byGRPC = door{
+var byGRPC = entryPoint{
 	store: func(h *house, user, key string, count int) (request, int) {
 		body := fmt.Appendf(nil, `{"lines":%s}`, linesJSON(count))
 		return func() string { return h.ask(h.rpc, user, "POST", "/vault.Vault/Store", body, "Grain-Key", key) }, len(body)
@@ -251,7 +251,7 @@ func (h *house) bySocket(user, format string, args ...any) string {
 
 const socketCall = `"op":"call","name":"vault.Vault","key":%q,"method":%q,"body":{%q:%s}`
 
-var bySocket = door{
+var bySocket = entryPoint{
 	store: func(h *house, user, key string, count int) (request, int) {
 		send, size, _ := h.socket(user, `"once":%q,`+socketCall, key, key, "Store", "lines", linesJSON(count))
 		return send, size
@@ -359,7 +359,7 @@ type ear chan struct{}
 
 func (e ear) Hear(context.Context) { e <- struct{}{} }
 
-var bySession = door{
+var bySession = entryPoint{
 	copies: 1,
 	store: func(h *house, user, key string, count int) (request, int) {
 		lines := []vault.Line{{Item: "forbidden"}}
@@ -424,7 +424,7 @@ var bySession = door{
 	},
 }
 
-var byDevice = door{
+var byDevice = entryPoint{
 	copies: 1,
 	write: func(h *house, user, key string, count int) (request, int) {
 		s, heard, refused := h.session(user)

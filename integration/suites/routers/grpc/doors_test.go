@@ -26,11 +26,12 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/vault"
 )
 
-// Every door goes through the same rows. A new door joins allDoors. The test is not parallel, because it counts allocations.
+// Every entry point goes through the same rows. Add a new one to allEntryPoints. The test is not parallel, because it counts
+// allocations.
 func TestEveryDoorKeepsThePromises(t *testing.T) {
 	rows := []struct {
 		name string
-		try  func(*house, door)
+		try  func(*house, entryPoint)
 	}{
 		{"a stranger", aStranger}, {"the cost of a refusal", theCostOfARefusal}, {"a refusal writes nothing", aRefusalWritesNothing},
 		{"over each limit", overEachLimit}, {"a strict quota", aStrictQuota}, {"a revoked member", aRevokedMember},
@@ -38,14 +39,14 @@ func TestEveryDoorKeepsThePromises(t *testing.T) {
 	}
 
 	for _, row := range rows {
-		for name, d := range allDoors {
+		for name, d := range allEntryPoints {
 			t.Run(row.name+"/"+name, func(t *testing.T) { row.try(newHouse(t), d) })
 		}
 	}
 }
 
-// each makes the door's requests that have a body.
-func (d door) each(h *house, user, key string, count int, f func(send request, bytes int)) {
+// each makes the entry point's requests that have a body.
+func (d entryPoint) each(h *house, user, key string, count int, f func(send request, bytes int)) {
 	for _, prepare := range []func(*house, string, string, int) (request, int){d.store, d.write} {
 		if prepare != nil {
 			f(prepare(h, user, key, count))
@@ -53,7 +54,7 @@ func (d door) each(h *house, user, key string, count int, f func(send request, b
 	}
 }
 
-func aStranger(h *house, d door) {
+func aStranger(h *house, d entryPoint) {
 	d.each(h, "bad", "ada", 1, func(send request, _ int) { require.Contains(h, send(), "sign in first") })
 	d.each(h, "ada", "ada", 1, func(send request, _ int) { require.Empty(h, send()) })
 }
@@ -65,7 +66,7 @@ func memory() (m runtime.MemStats) {
 
 // The counter includes whatever the silo allocates in the background, so each measurement is an upper bound of the cost. A burst of such
 // work can outlast several requests, so the tries are spread over time.
-func theCostOfARefusal(h *house, d door) {
+func theCostOfARefusal(h *house, d entryPoint) {
 	for user, refusal := range map[string]string{"bad": "sign in first", "eve": "no rule allows it"} {
 		for _, count := range []int{100, 3000, 100_000} {
 			d.each(h, user, "ada", count, func(send request, bytes int) {
@@ -97,7 +98,7 @@ func (h *house) position() uint64 {
 	return must(h.operator.Backup(h.Context(), filepath.Join(h.TempDir(), "backup"), cluster.BackupOptions{})).Position
 }
 
-func aRefusalWritesNothing(h *house, d door) {
+func aRefusalWritesNothing(h *house, d entryPoint) {
 	const users = 20
 	first := h.position()
 	before := h.position()
@@ -118,14 +119,14 @@ func aRefusalWritesNothing(h *house, d door) {
 	require.Less(h, int64(written), int64(users/4), "only the silo's own entries")
 }
 
-func overEachLimit(h *house, d door) {
+func overEachLimit(h *house, d entryPoint) {
 	tooLarge := regexp.MustCompile("too large|at most|limit is|too much memory|larger than")
 	d.each(h, "ada", "ada", 700_000, func(send request, _ int) { require.Regexp(h, tooLarge, send()) })
 	d.each(h, "ada", strings.Repeat("ada", 11_000), 1, func(send request, _ int) { require.Regexp(h, "(?i)key|too large|name of a variable has more", send()) })
 }
 
 // Each call waits in its method, so all that are admitted are in memory at once.
-func aStrictQuota(h *house, d door) {
+func aStrictQuota(h *house, d entryPoint) {
 	if d.store == nil {
 		return
 	}
@@ -167,7 +168,7 @@ func aStrictQuota(h *house, d door) {
 	require.LessOrEqual(h, held, int64(2*strictMemory))
 }
 
-func aRevokedMember(h *house, d door) {
+func aRevokedMember(h *house, d entryPoint) {
 	await := d.open(h, "bob")
 	require.NoError(h, h.silo.Revoke(h.Context(), "bob"))
 	await()
@@ -188,7 +189,7 @@ func (h *house) requireHidden(secret, told string) {
 	require.Regexp(h, id[1]+".*"+regexp.QuoteMeta(secret), h.log.String())
 }
 
-func aPanic(h *house, d door) {
+func aPanic(h *house, d entryPoint) {
 	for _, method := range []string{"Fail", "Ticks"} {
 		if d.fail != nil {
 			for _, how := range []string{"panic", "another's panic", "a long panic", "another's long panic"} {
@@ -206,7 +207,7 @@ func aPanic(h *house, d door) {
 	}
 }
 
-func anAddress(h *house, d door) {
+func anAddress(h *house, d entryPoint) {
 	for _, addr := range []string{h.silo.Addr(), "10.1.2.3:7000", "[fd00::1]:7000"} {
 		if d.fail != nil {
 			h.requireHidden(addr, d.fail(h, "ada", "Fail", "silo "+addr+" is stopping"))
@@ -216,7 +217,7 @@ func anAddress(h *house, d door) {
 
 const seats = 4711
 
-func aCounter(h *house, d door) {
+func aCounter(h *house, d entryPoint) {
 	require.NoError(h, vault.Seats.On(h.silo).Add(h.Context(), seats))
 	if d.fail != nil {
 		h.requireHidden(fmt.Sprint(seats), d.fail(h, "ada", "Fail", "seats"))
@@ -228,7 +229,7 @@ func aCounter(h *house, d door) {
 	}
 }
 
-func aFailingView(h *house, d door) {
+func aFailingView(h *house, d entryPoint) {
 	if d.page == nil {
 		return
 	}

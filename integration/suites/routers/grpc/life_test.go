@@ -21,18 +21,18 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/web/site"
 )
 
-// doors are the handlers of a silo under simulated time.
-type doors struct{ api, rpc http.Handler }
+// handlers are the HTTP and gRPC handlers of a silo under simulated time.
+type handlers struct{ api, rpc http.Handler }
 
-func doorsOf(t *testing.T, s *silo.Silo, kinds []grains.Kind) doors {
+func handlersOf(t *testing.T, s *silo.Silo, kinds []grains.Kind) handlers {
 	api := s.API(site.Who, silo.APIConfig{Serve: []string{"web.*"}, Timeout: 10 * time.Second, KeepKeys: 10 * time.Minute})
 	rpc, err := grpcapi.New(api, grpcapi.Config{Grains: kinds, Protos: []string{webProto(t)}})
 	require.NoError(t, err)
-	return doors{api, rpc}
+	return handlers{api, rpc}
 }
 
 // call sends one number by gRPC, and further fields. It returns the number in the answer, or the code of the error.
-func (d doors) call(method, grain, once string, n int64, further ...byte) string {
+func (d handlers) call(method, grain, once string, n int64, further ...byte) string {
 	message := append(binary.AppendVarint([]byte{8}, n), further...)
 	r := httptest.NewRequest(http.MethodPost, "/web."+method, strings.NewReader(fmt.Sprintf("\x00\x00\x00\x00%c%s", len(message), message)))
 	r.ProtoMajor = 2
@@ -61,7 +61,7 @@ func TestGRPCInTheLifeOfACluster(t *testing.T) {
 	const deposit, unknown, exhausted, reused, unavailable = "Account/Deposit", "code 2", "code 8", "code 9", "code 14"
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 3, web.Grains())
-		at := func(i int) doors { return doorsOf(t, c.Silo(i), web.Grains()) }
+		at := func(i int) handlers { return handlersOf(t, c.Silo(i), web.Grains()) }
 		first, second := at(0), at(1)
 		require.Equal(t, "5", first.call(deposit, "ada", "k1", 5))
 		byJSON := httptest.NewRequest(http.MethodPost, "/grains/web.Account/ada/Deposit", strings.NewReader("[5]"))
@@ -80,7 +80,7 @@ func TestGRPCInTheLifeOfACluster(t *testing.T) {
 		renamed := wire.WithSchema(schema, web.Grains())
 		c.Upgrade(0, renamed)
 		require.Equal(t, unavailable, first.call(deposit, "ada", "k2", 1), "the silo has stopped")
-		first = doorsOf(t, c.Silo(0), renamed)
+		first = handlersOf(t, c.Silo(0), renamed)
 		require.Equal(t, "6", first.call("Account/PayIn", "ada", "k2", 1))
 		require.Equal(t, "6", second.call(deposit, "ada", "k2", 1, wire.AppendString(nil, 9, "of a later build")...))
 		require.Equal(t, "Not Found", second.call("Account/Close", "ada", "", 1), "which clients report as UNIMPLEMENTED")
@@ -145,7 +145,7 @@ func TestGRPCRefusesMethodsWithHiddenFields(t *testing.T) {
 	require.NoError(t, err)
 	const unimplemented = "code 12"
 	for method, want := range map[string]string{"Account/Deposit": unimplemented, "Account/Balance": unimplemented, "Room/Knock": "7"} {
-		require.Equal(t, want, doors{api, rpc}.call(method, "ada", "", 1), method)
+		require.Equal(t, want, handlers{api, rpc}.call(method, "ada", "", 1), method)
 	}
 
 	require.Equal(t, []string{"/grains/web.Room/-/Knock"}, called)

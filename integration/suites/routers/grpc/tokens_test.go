@@ -18,7 +18,7 @@ import (
 )
 
 // depositWith makes a call with the metadata martinelli-session. It returns the status code, and the metadata of the answer.
-func (d doors) depositWith(tokens ...string) (code, next string) {
+func (d handlers) depositWith(tokens ...string) (code, next string) {
 	r := httptest.NewRequest(http.MethodPost, "/web.Account/Deposit", strings.NewReader(framed("\x08\x02")))
 	r.ProtoMajor = 2
 	r.Header = http.Header{"Content-Type": {"application/grpc"}, "Grain-Key": {"ada"}, "Martinelli-Session": tokens}
@@ -37,8 +37,8 @@ func TestGRPCCarriesSessionTokens(t *testing.T) {
 		titles := slices.DeleteFunc(lastwriter.Shared(), func(k grains.Kind) bool { return k.Name() != lastwriter.Titles.Name })
 		kinds := slices.Concat(web.Grains(), titles)
 		r := graintest.StartRegions(t, graintest.Config{Grains: kinds}, "eu", "us")
-		eu := doorsOf(t, r.Region("eu").Silo(0), kinds)
-		us := doorsOf(t, r.Region("us").Silo(0), kinds)
+		eu := handlersOf(t, r.Region("eu").Silo(0), kinds)
+		us := handlersOf(t, r.Region("us").Silo(0), kinds)
 		write := func(value string) (token string) {
 			require.NoError(t, lastwriter.Titles.At(r.Region("eu"), "form").Set(t.Context(), value))
 			code, token := eu.depositWith("new")

@@ -69,7 +69,7 @@ type Till interface {
 	grains.Keyed[int64]
 	// Echo returns n.
 	Echo(ctx context.Context, n int64) (int64, error)
-	// Pay adds to the takings, in an atomic block.
+	// Pay adds to the takings, in a transaction.
 	Pay(ctx context.Context, amount int64) error
 }
 

@@ -38,9 +38,9 @@ var copying = dataflow.ForEach("growth.copying", Counted, func(ctx context.Conte
 // Cell keeps a number.
 type Cell interface {
 	grains.Keyed[Key]
-	// Set sets the number, in an atomic block.
+	// Set sets the number, in a transaction.
 	Set(ctx context.Context, n int64) error
-	// Fill sets the numbers of so many cells from this one on, in one atomic block.
+	// Fill sets the numbers of the given count of cells, starting with this one, in one transaction.
 	Fill(ctx context.Context, cells int64) error
 }
 

@@ -11,7 +11,7 @@ import (
 
 //go:generate go tool grainc .
 
-// A block changes some sets and a counter.
+// A transaction changes some sets and a counter.
 var (
 	GlobalSets  = variable.By[string](variable.Set[int]("global-sets", variable.Global))
 	GlobalTotal = variable.Counter("global-total", variable.Global)
@@ -19,10 +19,10 @@ var (
 	LocalTotal  = variable.Counter("local-total")
 )
 
-// Writer makes blocks.
+// Writer runs transactions.
 type Writer interface {
 	grains.Keyed[string]
-	// Write adds an element to some sets and an amount to the counter, in one block.
+	// Write adds an element to some sets and an amount to the counter, in one transaction.
 	Write(ctx context.Context, global bool, sets []string, element int, amount int64) error
 }
 

@@ -1,5 +1,5 @@
-// Package lists is what transactions of the program chaos run on: lists that grains keep, and sets that blocks
-// change along with them.
+// Package lists is what transactions of the program chaos run on: lists that grains keep, and sets that transactions change along
+// with them.
 package lists
 
 import (
@@ -28,22 +28,22 @@ type Step struct {
 // ErrDeclined is the error of a transaction that was told to fail. Nothing that it has appended takes effect.
 var ErrDeclined = errors.New("the transaction declines")
 
-// Marked is changed by blocks alone. Each appends to the list of the same key what it does, so that the list tells
-// the order in which they have committed.
+// Marked is changed only by transactions. Each appends its change to the list with the same key, so that the list shows the order
+// in which they have committed.
 var Marked = variable.By[Key](variable.Set[int64]("chaos.marked"))
 
 // List keeps numbers.
 type List interface {
 	grains.Keyed[Key]
-	// Read returns the list, in an atomic block.
+	// Read returns the list, in a transaction.
 	//grain:readonly
 	Read(ctx context.Context) ([]int64, error)
-	// Append adds an element, in an atomic block.
+	// Append adds an element, in a transaction.
 	Append(ctx context.Context, element int64) error
-	// Walk does steps, one after the other, in one atomic block, and returns what they have seen. It passes the rest
-	// on to the list of the next step where that is another one, which may pass it back.
+	// Walk does steps, one after the other, in one transaction, and returns what they have seen. It passes the rest on to the
+	// list of the next step where that is another one, which may pass it back.
 	Walk(ctx context.Context, steps []Step) ([]Step, error)
-	// WalkPlanned is Walk in a block with a plan. The plan is wrong where a step comes back to a list.
+	// WalkPlanned is Walk in a transaction with a plan. The plan is wrong where a step comes back to a list.
 	WalkPlanned(ctx context.Context, steps []Step) ([]Step, error)
 }
 

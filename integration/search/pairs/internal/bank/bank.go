@@ -14,7 +14,7 @@ import (
 var (
 	// Minted is what all accounts have together.
 	Minted = variable.Counter("minted", variable.Everywhere)
-	// Visitors is written outside of blocks.
+	// Visitors is written outside of transactions.
 	Visitors = variable.Set[string]("visitors")
 )
 

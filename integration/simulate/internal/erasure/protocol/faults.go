@@ -75,18 +75,18 @@ func (w *world) silosOf(r *linked.Region) int {
 	return w.Plan.Value("other-silos")
 }
 
-// startFounders starts all regions but a late one. Users are routed to them even before they have met.
-func (w *world) startFounders() {
-	founders := w.Regions()
+// startInitialRegions starts all regions but a late one. Users are routed to them even before they have met.
+func (w *world) startInitialRegions() {
+	initialRegions := w.Regions()
 	if w.Plan.Value("last-region") != plan.FoundingRegion {
-		founders = founders[:len(founders)-1]
+		initialRegions = initialRegions[:len(initialRegions)-1]
 	}
 
 	if w.Plan.On("late-contact") {
 		w.changes.Go(w.delayFirstContact)
 	}
 
-	for _, r := range founders {
+	for _, r := range initialRegions {
 		w.open(r.Bootstrap(w.silosOf(r)))
 	}
 }

@@ -88,7 +88,7 @@ func (w *world) run(endFaults func()) {
 	bystander := w.newPerson()
 
 	var lives, others sync.WaitGroup
-	w.startFounders()
+	w.startInitialRegions()
 	others.Go(w.changeTopology)
 	others.Go(bystander.standBy)
 	for _, p := range erased {

@@ -27,7 +27,7 @@ type node struct {
 	w      *world
 	region *region
 	addr   string
-	join   string // for Config.Join: the founders, or all earlier nodes, because the founders may be removed
+	join   string // for Config.Join: the bootstrap silos, or all earlier nodes, because the bootstrap silos may be removed
 	dir    string
 
 	disk    atomic.Pointer[silo.Disk] // nil for a restored silo, because a restore writes to the real file system
@@ -58,7 +58,7 @@ type process struct {
 }
 
 func newNode(r *region, index int) *node {
-	n := &node{w: r.w, region: r, addr: r.addr(index), join: r.addrs(max(r.founders, index)), dir: "data"}
+	n := &node{w: r.w, region: r, addr: r.addr(index), join: r.addrs(max(r.bootstrapSilos, index)), dir: "data"}
 	if r.backup != nil && index == 0 {
 		n.dir = restoredDir
 	} else {

@@ -19,11 +19,11 @@ const maxNodes = 5
 
 // region is one cluster. A restore replaces it by another with the same name.
 type region struct {
-	w        *world
-	name     string
-	founders int
-	network  *silo.Network
-	admin    *cluster.Operator
+	w              *world
+	name           string
+	bootstrapSilos int
+	network        *silo.Network
+	admin          *cluster.Operator
 
 	life    context.Context // ends when the cluster is destroyed
 	destroy context.CancelFunc
@@ -46,18 +46,18 @@ type backup struct {
 }
 
 // newRegion returns a region without silos.
-func (w *world) newRegion(name string, founders int) *region {
-	r := &region{w: w, name: name, founders: founders, network: silo.NewNetwork(), startedAt: w.Tick()}
+func (w *world) newRegion(name string, bootstrapSilos int) *region {
+	r := &region{w: w, name: name, bootstrapSilos: bootstrapSilos, network: silo.NewNetwork(), startedAt: w.Tick()}
 	r.life, r.destroy = context.WithCancel(context.Background())
 	r.network.Delay(func(_, _ string) time.Duration { return model.UpTo(w.micros("latency-us")) })
 
 	return r
 }
 
-// start starts the founders, waits until they serve, and connects the administrator.
+// start starts the bootstrap silos, waits until they serve, and connects the administrator.
 func (r *region) start() {
 	w := r.w
-	for range r.founders {
+	for range r.bootstrapSilos {
 		r.addNode()
 	}
 	r.awaitSilos()

@@ -24,8 +24,8 @@ func (w *world) regionNames() []string {
 	return []string{"a", "b", "c"}[:min(w.plan.Value("linked-regions"), 3)]
 }
 
-// founderNames returns the names of the regions that run before the faults.
-func (w *world) founderNames() []string {
+// initialRegionNames returns the names of the regions that run before the faults.
+func (w *world) initialRegionNames() []string {
 	names := w.regionNames()
 	if len(names) > 1 && w.plan.Value("last-region") != plan.FoundingRegion {
 		return names[:len(names)-1]
@@ -34,7 +34,7 @@ func (w *world) founderNames() []string {
 	return names
 }
 
-// addsRegion reports whether the founders begin without the address of the last region.
+// addsRegion reports whether the initial regions begin without the address of the last region.
 func (w *world) addsRegion() bool {
 	return len(w.regionNames()) > 2 && w.plan.Value("last-region") == plan.AddedRegion
 }
@@ -54,13 +54,13 @@ func (w *world) silosOf(name string) int {
 	return w.plan.Value("other-silos")
 }
 
-// bootstrap starts the founding regions. If they begin unlinked, people log in before the silos restart with their links.
+// bootstrap starts the initial regions. If they begin unlinked, people log in before the silos restart with their links.
 func (w *world) bootstrap() {
 	w.links = links{cuts: map[link]int{}, conns: map[link][]net.Conn{}}
 
 	names := w.regionNames()
 	if w.addsRegion() {
-		names = w.founderNames()
+		names = w.initialRegionNames()
 	}
 
 	beginsUnlinked := len(names) > 1 && w.plan.On("unlinked")
@@ -72,7 +72,7 @@ func (w *world) bootstrap() {
 	}
 
 	var starts sync.WaitGroup
-	for _, name := range w.founderNames() {
+	for _, name := range w.initialRegionNames() {
 		r := w.newRegion(name, w.silosOf(name))
 		r.open.Store(true)
 		starts.Go(r.start)
@@ -120,11 +120,11 @@ func (w *world) changeTopology() {
 		return
 	}
 
-	if len(w.founderNames()) > 1 {
+	if len(w.initialRegionNames()) > 1 {
 		w.awaitLinks()
 	}
 
-	if len(w.founderNames()) < len(names) {
+	if len(w.initialRegionNames()) < len(names) {
 		w.hold(model.Pick(time.Second, 5*time.Second))
 		if w.addsRegion() {
 			w.restartWith(names)
